@@ -44,21 +44,6 @@ pub(crate) fn unreachable_disk_cause<'a>(reply: &'a str, disk: &str) -> &'a str 
     reply.trim_start_matches(&format!("{disk}: "))
 }
 
-/// Returns whether an item from `describe_content` is a quorum log.
-pub(crate) fn is_quorum_log(content: &str) -> bool {
-    content.starts_with("a quorum log")
-}
-
-/// Returns whether an item from `recognise` is an LVM physical volume.
-pub(crate) fn is_physical_volume(content: &str) -> bool {
-    content == "an LVM physical volume"
-}
-
-/// Returns whether a line of `--trace` shows TEST UNIT READY.
-pub(crate) fn traces_test_unit_ready(line: &str) -> bool {
-    line.contains(": cdb 00 ")
-}
-
 /// Returns whether a counter of the cluster simulator counts injected faults.
 pub(crate) fn is_fault_counter(name: &str) -> bool {
     name.starts_with("fault: ")

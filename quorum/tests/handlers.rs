@@ -8,7 +8,7 @@ use std::{fs, io};
 
 /// On each line: an enum's file and name, then the file and name of a function that handles it.
 const HANDLERS: &str = "\
-arbiter/src/keeper/message.rs Report ../cli/src/arbitrate/session/command.rs on_command_report
+arbiter/src/keeper/message.rs Report ../cli/toolkit/src/arbitrate/session/command.rs on_command_report
 arbiter/src/keeper/message.rs Report resources/src/monitor/supervised.rs handle_keeper_report
 core/src/disks/manager/io.rs LogUpdate service/src/disks/driver/writer.rs start
 core/src/disks/manager/io.rs SlotEvent service/src/disks/driver/contender.rs start

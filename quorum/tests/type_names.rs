@@ -9,13 +9,14 @@ use quorum_core::kinds::ALL;
 use std::io;
 
 /// The product code that handles resources, relative to this crate.
-const CHECKED_PATHS: [&str; 6] = [
+const CHECKED_PATHS: [&str; 7] = [
     "api/src",
     "core/src",
     "net/src",
     "resources/src/monitor",
     "service/src",
     "../cli/src",
+    "../cli/toolkit/src",
 ];
 
 /// The files that are not checked: the table that describes the resource types.

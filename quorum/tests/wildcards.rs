@@ -10,7 +10,7 @@ const DRIVERS: [&str; 4] = [
     "arbiter/src",
     "service/src",
     "sim/src",
-    "../cli/src/arbitrate",
+    "../cli/toolkit/src/arbitrate",
 ];
 
 /// The endings of the enums that tell a driver what to do.

@@ -3,9 +3,9 @@
 
 use crate::client::change::Change;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure, Outcome};
-use crate::common::output::{HEADING_STYLE, Report};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
+use qctl_toolkit::common::output::{HEADING_STYLE, Report};
 use quorum::service::admin::{new_token, token_hash};
 use quorum::service::requests::{
     Access, AccessDetails, CloseAccess, GetAccessDetails, GrantAccess, May, OpenAccess,
@@ -104,7 +104,7 @@ struct Grant {
     #[arg(long = "group", value_name = "GROUP", value_delimiter = ',')]
     groups: Vec<String>,
     /// Expire the token after this time, such as 90d (default: valid until revoked)
-    #[arg(long = "for", value_name = "DURATION", value_parser = crate::common::args::parse_positive_duration)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = qctl_toolkit::common::args::parse_positive_duration)]
     span: Option<Duration>,
     #[command(flatten)]
     change: Change,

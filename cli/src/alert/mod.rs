@@ -4,9 +4,9 @@
 use crate::client::change::Change;
 use crate::client::host::Host;
 use crate::client::settings::{parse_name_value, validate_key_segment};
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report};
 use quorum::service::requests::{AlertTest, DeleteConfig, SetConfig, TestAlerts};
 use quorum_core::views::fields_of;
 use schemars::JsonSchema;

@@ -2,9 +2,9 @@
 //! service.
 
 use crate::client::host::Host;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::Report;
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::Report;
 use quorum::client::{App, Notice, Right};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -33,7 +33,7 @@ enum Verb {
     /// Print how long the right to run remains valid; exits with 36 if it is not valid
     Right {
         /// Require the right to last at least this long
-        #[arg(long = "for", value_name = "DURATION", value_parser = crate::common::args::parse_duration)]
+        #[arg(long = "for", value_name = "DURATION", value_parser = qctl_toolkit::common::args::parse_duration)]
         span: Option<Duration>,
         #[command(flatten)]
         own: Own,

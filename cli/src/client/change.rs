@@ -1,9 +1,9 @@
 //! Options and result reporting shared by all commands that change the cluster.
 
 use super::host::{Host, QUERY_TIMEOUT};
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{HEALTHY_STYLE, Report};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{HEALTHY_STYLE, Report};
 use quorum::service::node::Changed;
 use quorum::service::requests::{GetWaiting, Request, Terms, Waits};
 use serde_json::{Value, json};
@@ -43,7 +43,7 @@ fn parse_wait_time(text: &str) -> Result<Duration, String> {
     if text == "0" {
         return Ok(Duration::ZERO);
     }
-    crate::common::args::parse_duration(text)
+    qctl_toolkit::common::args::parse_duration(text)
 }
 
 impl Change {

@@ -1,9 +1,11 @@
 //! `--dry-run`, and the plan output that `qctl config apply` also uses.
 
 use super::change::Change;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{
+    ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE,
+};
 use quorum::service::node::Changed;
 use quorum::service::requests::{ChangePlan, Difference, Op, Request, Terms};
 use schemars::JsonSchema;

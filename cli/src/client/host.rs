@@ -6,7 +6,7 @@
 )]
 
 use super::remote;
-use crate::common::exit::{Exit, Failure, Outcome};
+use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
 use quorum::service::admin::{self, AdminClient, AdminError};
 use quorum::service::node::{Changed, Places, Seat, Status};
 use quorum::service::requests::{GetConfig, GetStatus, Request, Terms};
@@ -27,7 +27,7 @@ pub(crate) struct Host {
 
 impl Host {
     /// Makes the command log in to iSCSI disks as this node does, unless its options say otherwise.
-    pub(crate) fn use_iscsi_login(&self, context: &mut crate::common::Context) {
+    pub(crate) fn use_iscsi_login(&self, context: &mut qctl_toolkit::common::Context) {
         if let Ok(Some(seat)) = Seat::read(&self.places().state) {
             let global = &mut context.global;
             global.initiator = global.initiator.take().or(seat.initiator);

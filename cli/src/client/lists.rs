@@ -1,7 +1,7 @@
 //! Reads a setting that is a list, such as the labels of nodes, for a report.
 
 use crate::client::host::Host;
-use crate::common::exit::Failure;
+use qctl_toolkit::common::exit::Failure;
 use std::collections::BTreeMap;
 
 /// The non-empty lists, by the name of their object.

@@ -3,6 +3,7 @@
 
 pub(crate) mod change;
 pub(crate) mod dry_run;
+pub(crate) mod held;
 pub(crate) mod host;
 pub(crate) mod lists;
 pub(crate) mod reads;

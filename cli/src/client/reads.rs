@@ -1,8 +1,8 @@
 //! Read consistency for user-facing commands: warnings about stale data, and `--latest`.
 
 use super::host::{Host, QUERY_TIMEOUT};
-use crate::common::Context;
-use crate::common::exit::Failure;
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::Failure;
 use quorum::service::admin::Reading;
 use quorum::service::requests::{GetWaiting, Request};
 

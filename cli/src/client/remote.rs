@@ -3,11 +3,11 @@
 
 use super::host::Host;
 use super::ssh::Tunnel;
-use crate::common::exit::{Exit, Failure};
-use crate::common::ssh::check_destination;
-use crate::common::words::quoted;
 use crate::compat;
 use clap::ArgMatches;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::ssh::{cannot_forward, check_destination, subcommand_path};
+use qctl_toolkit::common::words::quoted;
 use quorum::service::admin::AdminError;
 use quorum::service::node::Seat;
 use std::path::{Path, PathBuf};
@@ -70,15 +70,7 @@ impl Redirection {
             return Ok(Self(()));
         }
         if is_local(&words, last) {
-            let typed = std::env::args_os().skip(1);
-            let typed = typed.map(|word| word.to_string_lossy().into_owned());
-            return Err(Failure::usage(
-                format!(
-                    "this `qctl {}` must run on {destination} itself, so --ssh cannot forward it",
-                    words.join(" ")
-                ),
-                ssh_line(destination, typed),
-            ));
+            return Err(cannot_forward(destination, &words));
         }
         let tunnel = Tunnel::open(destination, &host_of(last).places().socket())?;
         *lock_remote() = Some(Remote {
@@ -93,16 +85,6 @@ impl Drop for Redirection {
     fn drop(&mut self) {
         *lock_remote() = None;
     }
-}
-
-/// Returns the names of the subcommands, and the arguments of the innermost one.
-fn subcommand_path(command: &ArgMatches) -> (Vec<&str>, &ArgMatches) {
-    let (mut words, mut last) = (Vec::new(), command);
-    while let Some((word, below)) = last.subcommand() {
-        words.push(word);
-        last = below;
-    }
-    (words, last)
 }
 
 /// Returns whether the command needs more of its machine than the service.
@@ -178,20 +160,4 @@ pub(super) fn request_failure(destination: &str, error: AdminError) -> Failure {
         failure.next = format!("rerun the command with --ssh {root}, or with sudo on that machine");
     }
     failure
-}
-
-/// Builds the ssh command line that runs the user's command remotely. Each word is quoted twice,
-/// because it passes through two shells.
-fn ssh_line(destination: &str, mut typed: impl Iterator<Item = String>) -> String {
-    let mut line = format!("ssh {} qctl", quoted(destination));
-    let mut are_options = true;
-    while let Some(word) = typed.next() {
-        are_options &= word != "--";
-        if are_options && word == "--ssh" {
-            typed.next();
-        } else if !(are_options && word.starts_with("--ssh=")) {
-            line = format!("{line} {}", quoted(quoted(word)));
-        }
-    }
-    line
 }

@@ -1,6 +1,6 @@
 //! Converts the names and settings on a command line to those of the database.
 
-use crate::common::exit::Failure;
+use qctl_toolkit::common::exit::Failure;
 use quorum::service::admin::check_name;
 use quorum::service::requests::Settings;
 use quorum_api::units::{self, FAILBACK_DAYS};

@@ -9,9 +9,9 @@
 //!   this process holds.
 //! * The local socket is unlinked once it works, so no file is left behind.
 
-use crate::common::exit::{Exit, Failure};
-use crate::common::ssh::{check_destination, ssh_command};
-use crate::common::words::quoted;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::ssh::{check_destination, ssh_command};
+use qctl_toolkit::common::words::quoted;
 use quorum::service::admin::{AdminClient, AdminError};
 use quorum::service::requests::GetWaiting;
 use std::fs::{self, File};

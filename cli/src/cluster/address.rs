@@ -4,9 +4,9 @@
 //! group, and `qctl group` and `qctl resource` can manage it.
 
 use crate::client::change::Change;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
 use crate::resource::validate_parameters;
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
 use quorum::service::requests::{CreateGroup, NewResource, SetResource, Settings};
 use quorum_resources::kinds::address;
 

@@ -1,9 +1,9 @@
 //! `qctl cluster check`: verifies that the cluster is ready for a node failure.
 
 use crate::client::host::Host;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{
     DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE,
 };
 use quorum::service::node::{Check, Finding};

@@ -2,15 +2,8 @@
 
 use super::disk::wwid_of;
 use super::disk_set;
-use crate::arbitrate::setup::ProfileArg;
+use super::log::{RemainingSpace, approve_new_disk, make_log};
 use crate::client::host::Host;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{HEALTHY_STYLE, Report};
-use crate::common::words::quoted;
-use crate::disk::admission::Requirements;
-use crate::disk::plan::{Consent, OVERWRITE_HELP};
-use crate::log::cluster::{RemainingSpace, approve_new_disk, make_log};
 use crate::node::admission::founding_failure;
 use crate::node::listen::ListenArgs;
 use crate::node::local_seat::{
@@ -19,6 +12,13 @@ use crate::node::local_seat::{
 use crate::node::service;
 use crate::status::quorum_disks::{display_name, write_warning};
 use crate::witness;
+use qctl_toolkit::arbitrate::setup::ProfileArg;
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{HEALTHY_STYLE, Report};
+use qctl_toolkit::common::words::quoted;
+use qctl_toolkit::disk::admission::Requirements;
+use qctl_toolkit::disk::plan::{Consent, OVERWRITE_HELP};
 use quorum::service::admin::possible_name;
 use quorum::service::founding::{Founding, FoundingError, LocalNode, LogOnDisk};
 use quorum::service::hosted::DiskName;
@@ -55,7 +55,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "NAME", default_value = "default")]
     profile: ProfileArg,
     /// The arbitration protocol: pr, or scsi2 for a disk without persistent reservations
-    #[arg(long, default_value = "pr", value_parser = crate::common::args::parse_mode)]
+    #[arg(long, default_value = "pr", value_parser = qctl_toolkit::common::args::parse_mode)]
     mode: Mode,
     /// Accept a new quorum disk that forgets its reservation in a power loss
     #[arg(long, requires = "disks")]

@@ -1,10 +1,10 @@
 //! `qctl cluster destroy`: destroys a cluster and releases its quorum disk.
 
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure, Outcome};
-use crate::common::output::{HEALTHY_STYLE, Report};
-use crate::common::words::quoted;
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
+use qctl_toolkit::common::output::{HEALTHY_STYLE, Report};
+use qctl_toolkit::common::words::quoted;
 use quorum::service::hosted::DiskName;
 use quorum::service::requests::{DestroyCluster, Destruction, StopCluster};
 use serde_json::{Value, json};

@@ -6,13 +6,13 @@
 //! follow.
 
 use super::disk_set::{self, DesiredSet, Terms};
+use super::log::{RemainingSpace, approve_new_disk, make_log};
 use crate::client::host::Host;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure, Outcome};
-use crate::common::output::{HEALTHY_STYLE, Report};
-use crate::common::words::quoted;
-use crate::disk::admission::Requirements;
-use crate::log::cluster::{RemainingSpace, approve_new_disk, make_log};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
+use qctl_toolkit::common::output::{HEALTHY_STYLE, Report};
+use qctl_toolkit::common::words::quoted;
+use qctl_toolkit::disk::admission::Requirements;
 use quorum::service::founding::LogLabel;
 use quorum::service::node::{Seat, Status};
 use quorum::service::requests::{AcceptNoAptpl, GetCheck, NewDisk, SeeDisk, WantDisk};
@@ -155,7 +155,7 @@ impl Move {
             // cancels any pending move to another disk.
             let mut disk = NewDisk {
                 wwid: wwid.clone(),
-                name: crate::disk::opening::absolute_name(&self.disk),
+                name: qctl_toolkit::disk::opening::absolute_name(&self.disk),
                 log_bytes: None,
             };
             if !is_current {
@@ -189,9 +189,9 @@ pub(super) fn wwid_of(context: &Context, disk: &str) -> Result<String, Failure> 
         let next = "to move from shared disks to hosted ones: qctl cluster disk hosted";
         return Err(Failure::new(Exit::NoSuch, message, next));
     }
-    crate::disk::opening::reject_missing_disk(disk)?;
+    qctl_toolkit::disk::opening::reject_missing_disk(disk)?;
     let options = scsi::disk::Options::default();
-    let found = crate::disk::opening::open(disk, &context.global, &options)?;
+    let found = qctl_toolkit::disk::opening::open(disk, &context.global, &options)?;
     found.identity.wwid.ok_or_else(|| {
         Failure::new(
             Exit::Unsafe,
@@ -212,7 +212,7 @@ pub(super) fn ensure_visible_to_members(
         .progress("checking that every node can see the disk");
     let disk = SeeDisk {
         wwid: wwid.to_owned(),
-        name: crate::disk::opening::absolute_name(name),
+        name: qctl_toolkit::disk::opening::absolute_name(name),
         ..SeeDisk::default()
     };
     let unseen = host.ask(&disk, PEER_QUERY_TIMEOUT);

@@ -10,11 +10,11 @@ use super::disk::{
     wwid_of,
 };
 use crate::client::host::Host;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure, Outcome};
-use crate::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report};
-use crate::disk::plan::{Consent, OVERWRITE_HELP};
 use crate::status::quorum_disks::{display_name, summary, write_disk_lines};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
+use qctl_toolkit::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report};
+use qctl_toolkit::disk::plan::{Consent, OVERWRITE_HELP};
 use quorum::service::node::{DiskSet, SetDisk, Status};
 use quorum::service::requests::{NewDisk, SeeDisk, WantDisks};
 use quorum_core::views;
@@ -76,7 +76,7 @@ pub(crate) enum Verb {
 #[command(mut_arg("yes", |yes| yes.help(OVERWRITE_HELP)))]
 pub(crate) struct Terms {
     /// How long to wait for the change to complete
-    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = crate::common::args::parse_positive_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = qctl_toolkit::common::args::parse_positive_duration)]
     pub(crate) wait: Duration,
     /// Accept a new quorum disk that forgets its reservation in a power loss
     #[arg(long)]
@@ -242,7 +242,7 @@ pub(crate) fn resolve_disk_name(
     }
     Ok(NewDisk {
         wwid: wwid_of(context, name)?,
-        name: crate::disk::opening::absolute_name(name),
+        name: qctl_toolkit::disk::opening::absolute_name(name),
         log_bytes: None,
     })
 }

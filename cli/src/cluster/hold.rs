@@ -1,8 +1,8 @@
 //! `qctl cluster hold`: suspends group management during maintenance of the infrastructure.
 
 use crate::client::change::Change;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
 use quorum::service::requests::HoldCluster;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ The hold expires automatically. `qctl status` shows it, and this ends it early:
   qctl cluster unhold")]
 pub(super) struct Args {
     /// How long, at most 7 days; repeat the command to change it
-    #[arg(long = "for", value_name = "DURATION", value_parser = crate::common::args::parse_duration)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = qctl_toolkit::common::args::parse_duration)]
     span: Duration,
     #[command(flatten)]
     change: Change,

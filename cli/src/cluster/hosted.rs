@@ -7,11 +7,11 @@
 use super::disk::PEER_QUERY_TIMEOUT;
 use super::disk_set::{self, DesiredSet, SetReport};
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure, Outcome};
-use crate::common::output::SlowNotice;
 use crate::compat;
 use crate::status::quorum_disks::{INVITE_COMMAND, display_name};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
+use qctl_toolkit::common::output::SlowNotice;
 use quorum::service::hosted::DiskName;
 use quorum::service::node::Status;
 use quorum::service::requests::{GetHostedDisks, NewDisk, SeeDisk, Terms};
@@ -38,7 +38,7 @@ pub(crate) struct Args {
     #[arg(long)]
     dry_run: bool,
     /// How long to wait for the change to complete
-    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = crate::common::args::parse_positive_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = qctl_toolkit::common::args::parse_positive_duration)]
     wait: Duration,
     /// A reason to record in the log
     #[arg(long, value_name = "TEXT")]

@@ -2,16 +2,16 @@
 
 use super::create::local_node;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{HEALTHY_STYLE, Report, SlowNotice};
 use crate::compat::JoinRefusal;
-use crate::disk::opening::absolute_name;
 use crate::node::admission::{admission_notice, founding_failure, read_token};
 use crate::node::listen::{ListenArgs, lost_address};
 use crate::node::local_seat::{self, LEAVE_HINT, MembershipState, already_member_error};
 use crate::node::service;
 use crate::status::quorum_disks::{sole_voter, write_warning};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{HEALTHY_STYLE, Report, SlowNotice};
+use qctl_toolkit::disk::opening::absolute_name;
 use quorum::service::founding::request_admission;
 use quorum::service::hosted::DiskName;
 use quorum::service::invite::Token;
@@ -36,7 +36,7 @@ Only the token is printed on standard output, so it can be piped:
 Anyone who has the token can join, once, until it expires. It is never logged.")]
 pub(crate) struct InviteArgs {
     /// How long the token is valid
-    #[arg(long = "for", value_name = "DURATION", default_value = "15m", value_parser = crate::common::args::parse_positive_duration)]
+    #[arg(long = "for", value_name = "DURATION", default_value = "15m", value_parser = qctl_toolkit::common::args::parse_positive_duration)]
     open_for: Duration,
     /// The new machine replaces this node, which is permanently gone
     #[arg(long, value_name = "NODE")]
@@ -338,7 +338,7 @@ fn split_wwid(text: &str) -> Option<(&str, &str)> {
 /// Returns a warning if this host cannot see the quorum disk. Such a node is a normal member, but
 /// cannot become the owner.
 fn disk_warning(context: &Context, disk: &str, wwid: &str) -> Option<String> {
-    use crate::disk::opening::{open, reject_missing_disk};
+    use qctl_toolkit::disk::opening::{open, reject_missing_disk};
     // Skip a hosted disk, because only the service can open it. If it does not respond,
     // `qctl status` reports that.
     if DiskName::parse(disk).is_some() {

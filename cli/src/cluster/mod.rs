@@ -9,6 +9,7 @@ pub(crate) mod disk_set;
 mod hold;
 mod hosted;
 pub(crate) mod join;
+mod log;
 pub(crate) mod recover;
 pub(crate) mod report;
 mod set;
@@ -19,8 +20,8 @@ pub(crate) mod upgrade;
 pub(crate) use start::Serve;
 
 use crate::client::change::Change;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
 use quorum::service::requests::{StopCluster, UnholdCluster};
 
 /// `qctl cluster`.

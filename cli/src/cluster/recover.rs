@@ -1,17 +1,17 @@
 //! `qctl cluster recover`: disaster recovery, which creates a new log from one database replica.
 
 use super::create::wait_for_owner;
+use super::log::{RemainingSpace, approve_new_disk, approve_overwrite, make_log};
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{HEALTHY_STYLE, Report, WARNING_STYLE};
-use crate::disk::admission::Requirements;
-use crate::disk::plan::Consent;
-use crate::log::cluster::{RemainingSpace, approve_new_disk, approve_overwrite, make_log};
 use crate::node::admission::founding_failure;
 use crate::node::local_seat::disk_has_wwid;
 use crate::node::service;
 use crate::witness;
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{HEALTHY_STYLE, Report, WARNING_STYLE};
+use qctl_toolkit::disk::admission::Requirements;
+use qctl_toolkit::disk::plan::Consent;
 use quorum::service::founding::Recovery;
 use quorum::service::hosted::DiskName;
 use quorum::service::requests::{GiveUpDisks, GoAlone, ReturnToCluster};

@@ -1,9 +1,9 @@
 //! `qctl cluster report`: collects diagnostics in one file for support.
 
 use crate::client::host::Host;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{HEALTHY_STYLE, Report};
-use crate::common::{Context, clock};
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{HEALTHY_STYLE, Report};
+use qctl_toolkit::common::{Context, clock};
 use quorum::service::requests::{GetCheck, GetReport};
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -1,8 +1,8 @@
 //! `qctl cluster set`: changes a setting of the whole cluster.
 
 use crate::client::change::Change;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
 use quorum::service::requests::SetConfig;
 use quorum_core::views::{FieldWriter, fields_of};
 

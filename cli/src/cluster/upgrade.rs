@@ -2,9 +2,9 @@
 
 use crate::client::change::Change;
 use crate::client::host::QUERY_TIMEOUT;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::Report;
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::Report;
 use quorum::service::documents::Versions;
 use quorum::service::requests::{GetVersions, UpgradeCluster};
 use schemars::JsonSchema;

@@ -6,11 +6,11 @@
 use crate::client::change::Change;
 use crate::client::dry_run::{FileDetails, PlanReport, PlanState};
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::common::exit::{Exit, Failure, Outcome};
-use crate::common::output::Report;
-use crate::common::words::quoted;
-use crate::common::{Context, text_file};
 use crate::status::instances::Parents;
+use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
+use qctl_toolkit::common::output::Report;
+use qctl_toolkit::common::words::quoted;
+use qctl_toolkit::common::{Context, text_file};
 use quorum::service::configuration::FILE_BYTES_MAX;
 use quorum::service::node::Group;
 use quorum::service::requests::{

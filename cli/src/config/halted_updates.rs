@@ -1,7 +1,7 @@
 //! Keeps `config apply` from reporting success while instances run without the file's resources.
 
 use crate::client::host::Host;
-use crate::common::exit::{Exit, Failure};
+use qctl_toolkit::common::exit::{Exit, Failure};
 
 /// Returns an error if the update of one of the named groups has halted.
 pub(super) fn check(host: &Host, groups: &[String]) -> Result<(), Failure> {

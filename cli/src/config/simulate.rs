@@ -1,8 +1,8 @@
 //! `qctl config simulate`: shows what a configuration file would run, without a cluster.
 
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::Report;
-use crate::common::{Context, text_file};
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::Report;
+use qctl_toolkit::common::{Context, text_file};
 use quorum::service::configuration::{Configuration, FILE_BYTES_MAX, OfflineCluster};
 use quorum_core::change::Verb;
 use schemars::JsonSchema;

@@ -2,9 +2,9 @@
 
 use crate::client::host::Host;
 use crate::client::reads::StalenessReporter;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{DETAIL_STYLE, Report};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{DETAIL_STYLE, Report};
 use quorum::service::admin::AdminError;
 use quorum::service::node::Seen;
 use quorum::service::requests::WatchConfig;

@@ -3,8 +3,8 @@
 
 use crate::client::host::{Host, QUERY_TIMEOUT};
 use crate::client::ssh::Tunnel;
-use crate::common::exit::{Exit, Failure};
-use crate::common::ssh::check_destination;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::ssh::check_destination;
 use quorum::service::admin::{AdminClient, AdminError};
 use quorum::service::node::{NodeStatus, Status};
 use quorum::service::requests::{GetStatus, GetWaiting};

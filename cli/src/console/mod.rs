@@ -4,12 +4,12 @@ mod browser;
 mod connection;
 
 use crate::client::host::Host;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{HEADING_STYLE, Report};
 use browser::RedirectFile;
 use connection::{Connection, ConnectionChange};
 use nix::sys::signal::{SigSet, Signal};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{HEADING_STYLE, Report};
 use quorum::service::console::{Gateway, GatewaySettings, LINK_LIFE};
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -3,9 +3,9 @@
 pub(crate) mod timestamps;
 
 use crate::client::host::Host;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{DETAIL_STYLE, Report};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{DETAIL_STYLE, Report};
 use quorum::service::events::Event;
 use quorum::service::requests::GetEvents;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Formats event times in local time with their offset, and parses times given by the user.
 
-use crate::common::args::parse_duration;
-use crate::common::clock;
+use qctl_toolkit::common::args::parse_duration;
+use qctl_toolkit::common::clock;
 use time::macros::format_description;
 use time::{Date, Month, OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};
 

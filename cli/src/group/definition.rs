@@ -3,10 +3,10 @@
 use super::guest::vm_usage_error;
 use crate::client::change::{Change, Outcome};
 use crate::client::host::Host;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEALTHY_STYLE, Report};
-use crate::common::{Context, text_file};
 use crate::resource::guest::check_parameters;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{DETAIL_STYLE, ERROR_STYLE, HEALTHY_STYLE, Report};
+use qctl_toolkit::common::{Context, text_file};
 use quorum::kinds::vm::{self, Definition};
 use quorum::service::node::{Changed, Group};
 use quorum::service::requests::{RedefineGuest, Request, SetResource, Settings};

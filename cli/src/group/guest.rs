@@ -2,9 +2,9 @@
 
 use crate::client::host::Host;
 use crate::client::settings::parse_name_value;
-use crate::common::exit::{Exit, Failure, Outcome};
-use crate::common::text_file;
 use crate::resource::guest::VM_HELP_COMMAND;
+use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
+use qctl_toolkit::common::text_file;
 use quorum::kinds::Trouble;
 use quorum::kinds::vm::{self, Definition, HandOver};
 use quorum_core::guest::{ADOPT, ORIGIN};

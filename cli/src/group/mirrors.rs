@@ -1,7 +1,7 @@
 //! `qctl group create --mirror`: chooses the devices and nodes automatically.
 
 use crate::client::host::Host;
-use crate::common::exit::Failure;
+use qctl_toolkit::common::exit::Failure;
 use quorum::kinds::mirror;
 use quorum::service::requests::Settings;
 use quorum_core::kinds::TypeFacts;

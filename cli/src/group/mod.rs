@@ -11,12 +11,12 @@ mod set;
 use crate::client::change::{Change, Outcome};
 use crate::client::host::Host;
 use crate::client::settings::normalize;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::Report;
 use crate::status;
 use crate::status::copies::{self, GroupCopies, WithCopies};
 use parts::Parts;
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::Report;
 use quorum::service::requests::{
     AdoptGuest, CreateGroup, DeleteGroup, ForgetDisk, HoldGroup, MoveDisplacing, MoveGroup,
     RefillCopy, ReleaseGroup, RenameGroup, RestartGroup, RestoreGroup, Settings, StartGroup,

@@ -1,10 +1,10 @@
 //! `qctl group reload`.
 
 use crate::client::host::Host;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{HEALTHY_STYLE, Report};
 use crate::status::instances::belongs_to;
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{HEALTHY_STYLE, Report};
 use quorum::service::requests::{ReloadGroup, Reloaded};
 use serde_json::{Value, json};
 use std::io::{self, Write};
@@ -20,7 +20,7 @@ pub(super) struct Reload {
     group: String,
     /// How long to wait for the result
     #[arg(long, value_name = "DURATION", default_value = "120s")]
-    #[arg(value_parser = crate::common::args::parse_duration)]
+    #[arg(value_parser = qctl_toolkit::common::args::parse_duration)]
     wait: Duration,
     #[command(flatten)]
     host: Host,
@@ -37,31 +37,34 @@ impl Reload {
             reloaded.node += &format!(", {}", reload(&instance.name)?.node);
         }
         reloaded.group = self.group;
-        context.output.report(&reloaded)?;
+        context.output.report(&ReloadReport(&reloaded))?;
         Ok(Exit::Done)
     }
 }
 
-impl Report for Reloaded {
+struct ReloadReport<'a>(&'a Reloaded);
+
+impl Report for ReloadReport<'_> {
     fn schema(&self) -> &'static str {
         "cluster-reload"
     }
 
     fn json(&self) -> Value {
-        json!(self)
+        json!(self.0)
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        let Self { group, node, .. } = self;
+        let Self(reloaded) = self;
+        let Reloaded { group, node, .. } = reloaded;
         writeln!(
             page,
             "{HEALTHY_STYLE}done{HEALTHY_STYLE:#}: reloaded {group} on {node}"
         )?;
         for (names, result) in [
-            (&self.reloaded, "has reloaded"),
-            (&self.signalled, "was sent its reload signal"),
+            (&reloaded.reloaded, "has reloaded"),
+            (&reloaded.signalled, "was sent its reload signal"),
             (
-                &self.skipped,
+                &reloaded.skipped,
                 "was skipped: it has no ExecReload= or reload_signal",
             ),
         ] {

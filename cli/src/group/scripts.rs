@@ -3,7 +3,7 @@
 //! In every version, a database value is a single line. A multi-line script is therefore stored as
 //! an equivalent one-liner, which uses the shell's `printf` to rebuild the original script.
 
-use crate::common::exit::Failure;
+use qctl_toolkit::common::exit::Failure;
 use quorum::kinds::COMMAND;
 use quorum::kinds::handed_on::detect_from_settings;
 use std::collections::BTreeMap;

@@ -3,8 +3,8 @@
 //! The cluster stores only the resulting IP addresses, so a failover never needs a name server.
 
 use crate::client::host::Host;
-use crate::common::exit::Failure;
-use crate::common::output;
+use qctl_toolkit::common::exit::Failure;
+use qctl_toolkit::common::output;
 use quorum_api::addresses;
 use quorum_api::admin::Problem;
 use quorum_core::kinds::TypeFacts;

@@ -2,10 +2,10 @@
 
 use super::listen::format_addresses;
 use super::local_seat::LEAVE_HINT;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure, Outcome};
-use crate::common::output::SlowNotice;
 use crate::compat::JoinRefusal;
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
+use qctl_toolkit::common::output::SlowNotice;
 use quorum::service::comms::JoinError;
 use quorum::service::founding::FoundingError;
 use quorum::service::invite::Token;

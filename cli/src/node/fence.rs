@@ -3,9 +3,9 @@
 use super::power::{method_text, power_of};
 use crate::client::change::{Change, Outcome};
 use crate::client::dry_run::request_plan;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::Report;
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::Report;
 use quorum::service::documents::Status;
 use quorum::service::requests::{FenceMode, FenceNode, NodePower, PauseNode, ResumeNode};
 use schemars::JsonSchema;

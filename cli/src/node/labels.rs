@@ -2,9 +2,9 @@
 
 use crate::client::host::Host;
 use crate::client::lists::{self, Lists};
-use crate::common::exit::Failure;
-use crate::common::output::Report;
-use crate::common::report::Merged;
+use qctl_toolkit::common::exit::Failure;
+use qctl_toolkit::common::output::Report;
+use qctl_toolkit::common::report::Merged;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};

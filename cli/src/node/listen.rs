@@ -1,6 +1,6 @@
 //! A machine's node name and listen addresses.
 
-use crate::common::exit::{Exit, Failure};
+use qctl_toolkit::common::exit::{Exit, Failure};
 use quorum::service::admin::possible_name;
 use quorum::service::comms;
 use quorum::service::node::Seat;

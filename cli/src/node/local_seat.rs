@@ -10,8 +10,8 @@
 use super::listen::check_can_listen;
 use super::service;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
 use quorum::service::node::{Seat, SetAside, Status, forget_if_left};
 use quorum::service::requests::{ForgetCluster, Reseat};
 use scsi::disk::Options;
@@ -131,8 +131,9 @@ fn wait_for_exit(host: &Host, seat: &Seat) -> Result<(), Failure> {
 
 /// Returns whether `disk` has the world-wide name `wwid`.
 pub(crate) fn disk_has_wwid(context: &Context, disk: &str, wwid: &str) -> bool {
-    let found = crate::disk::opening::reject_missing_disk(disk)
-        .and_then(|()| crate::disk::opening::open(disk, &context.global, &Options::default()));
+    let found = qctl_toolkit::disk::opening::reject_missing_disk(disk).and_then(|()| {
+        qctl_toolkit::disk::opening::open(disk, &context.global, &Options::default())
+    });
     found.is_ok_and(|found| found.identity.wwid.as_deref() == Some(wwid))
 }
 

@@ -14,12 +14,12 @@ mod watchdog;
 
 use crate::client::change::{Change, Outcome};
 use crate::client::host::Host;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
 use crate::status;
 use crate::status::upgrade_notes::ReportWithUpgradeNotes;
 use labels::ReportWithLabels;
 use listen::{lost_address, parse_address};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
 use quorum::service::requests::{
     ClearNode, EvictNode, LeaveNode, PauseDisplacing, PauseNode, ResumeNode, SetConfig, SetNode,
 };

@@ -2,9 +2,9 @@
 
 use crate::client::change::Change;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{Report, WARNING_STYLE};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{Report, WARNING_STYLE};
 use quorum::service::requests::{AddPower, GetPower, NodePower, PowerDevice, RemovePower};
 use schemars::JsonSchema;
 use serde::Serialize;

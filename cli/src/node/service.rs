@@ -2,8 +2,8 @@
 
 use super::listen::lost_address;
 use crate::client::host::{Host, NO_CLUSTER_ADVICE, NO_CLUSTER_MESSAGE};
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::ERROR_LABEL;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::ERROR_LABEL;
 use quorum::service::node::Seat;
 use std::fs::OpenOptions;
 use std::io;

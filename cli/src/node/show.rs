@@ -1,10 +1,10 @@
 //! The report of `qctl node show`.
 
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::common::exit::Failure;
-use crate::common::output::Report;
-use crate::common::report::Merged;
 use crate::status::Nodes;
+use qctl_toolkit::common::exit::Failure;
+use qctl_toolkit::common::output::Report;
+use qctl_toolkit::common::report::Merged;
 use quorum::service::documents::MachineVersion;
 use quorum::service::requests::GetVersions;
 use schemars::JsonSchema;

@@ -6,9 +6,9 @@
 
 use crate::client::change::Change;
 use crate::client::host::Host;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::Report;
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::Report;
 use quorum::monitor::end_everything;
 use quorum_service::membership::shutdown::{self, Departure, FINAL_STOP_GRACE, LeaveError};
 use schemars::JsonSchema;

@@ -2,9 +2,9 @@
 
 use crate::client::change::{Change, Outcome};
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::Report;
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::Report;
 use quorum::service::requests::{
     GetWatchdogs, PauseNode, RemoveWatchdog, ResumeNode, SetWatchdog, TestWatchdog, Watchdogs,
 };
@@ -77,7 +77,7 @@ struct Test {
 }
 
 fn parse_seconds(text: &str) -> Result<u64, String> {
-    let timeout = crate::common::args::parse_duration(text)?;
+    let timeout = qctl_toolkit::common::args::parse_duration(text)?;
     if timeout.subsec_nanos() != 0 {
         return Err("a watchdog counts whole seconds".into());
     }
@@ -89,9 +89,8 @@ impl Args {
         match self.verb {
             Verb::List(host) => {
                 host.warn_if_stale(context);
-                context
-                    .output
-                    .report(&host.ask(&GetWatchdogs::default(), QUERY_TIMEOUT)?)?;
+                let list = host.ask(&GetWatchdogs::default(), QUERY_TIMEOUT)?;
+                context.output.report(&ListReport(&list))?;
                 Ok(Exit::Done)
             }
             Verb::Set(args) => {
@@ -159,24 +158,27 @@ impl Test {
     }
 }
 
-impl Report for Watchdogs {
+struct ListReport<'a>(&'a Watchdogs);
+
+impl Report for ListReport<'_> {
     fn schema(&self) -> &'static str {
         "cluster-watchdogs"
     }
 
     fn json(&self) -> Value {
-        json!(self)
+        json!(self.0)
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        if self.watchdogs.is_empty() {
+        let Self(list) = self;
+        if list.watchdogs.is_empty() {
             return writeln!(
                 page,
                 "no node has a watchdog; to add one: qctl node watchdog set NODE"
             );
         }
         let seconds = |ms: u64| format!("{:.1} s", Duration::from_millis(ms).as_secs_f64());
-        for one in &self.watchdogs {
+        for one in &list.watchdogs {
             let facts = [
                 one.driver.clone(),
                 one.kind.clone(),

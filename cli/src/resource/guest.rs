@@ -1,6 +1,6 @@
 //! Validates the parameters of a virtual machine.
 
-use crate::common::exit::Failure;
+use qctl_toolkit::common::exit::Failure;
 use quorum::kinds::vm;
 use quorum::service::requests::Settings;
 use quorum_core::fencing::FencingMethod;

@@ -7,12 +7,12 @@ pub(crate) mod types;
 use crate::client::change::Change;
 use crate::client::host::Host;
 use crate::client::settings::parse_name_value;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report};
 use crate::network::resolve::complete_settings;
 use crate::status::fencing::configured_method;
 use crate::status::instances;
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report};
 use quorum::kinds;
 use quorum::service::requests::{
     AddResource, ClearResource, FollowFiles, NewResource, RemoveResource, SetResource, Settings,

@@ -1,7 +1,7 @@
 //! Resource types and their parameters: built-in types, OCF agents and third-party programs.
 
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{HEADING_STYLE, Report};
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{HEADING_STYLE, Report};
 use quorum::kinds::description::{Description, Parameter};
 use quorum::kinds::{Outcome, Place, ResourceTypeInfo, kinds, look_up_type, ocf, program};
 use quorum_core::kinds::{Runtime, TypeFacts};

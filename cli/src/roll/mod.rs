@@ -6,8 +6,8 @@ mod start;
 use crate::client::change::Change;
 use crate::client::host::Host;
 use crate::client::reads::Read;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
 use quorum::service::requests::{CancelRoll, GetRoll, HaltRoll, RetryRoll, RollState, SkipInRoll};
 
 /// `qctl roll`.
@@ -70,7 +70,7 @@ impl Args {
             Verb::Start(args) => args.run(context),
             Verb::Status(read) => {
                 let roll = read.ask(context, &GetRoll::default())?;
-                context.output.report(&roll)?;
+                context.output.report(&progress::RollReport(&roll))?;
                 Ok(if roll.state == RollState::Halted {
                     Exit::No
                 } else {

@@ -1,11 +1,11 @@
 //! Prints the progress of a roll.
 
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE};
 use crate::status::format_duration_ms;
 use crate::status::halted_roll::next_steps;
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE};
 use quorum::service::requests::{GetRoll, RollState, RollStatus};
 use quorum_core::ids::Position;
 use serde_json::{Value, json};
@@ -46,7 +46,7 @@ pub(super) fn follow(context: &mut Context, host: &Host, id: &str) -> Result<Exi
                     ));
                 }
                 if roll.state != RollState::Running {
-                    context.output.event(&roll)?;
+                    context.output.event(&RollReport(&roll))?;
                     return Ok(if roll.state == RollState::Finished {
                         Exit::Done
                     } else {
@@ -70,11 +70,11 @@ struct Update<'a>(&'a RollStatus);
 
 impl Report for Update<'_> {
     fn schema(&self) -> &'static str {
-        self.0.schema()
+        RollReport(self.0).schema()
     }
 
     fn json(&self) -> Value {
-        self.0.json()
+        RollReport(self.0).json()
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
@@ -82,41 +82,45 @@ impl Report for Update<'_> {
     }
 }
 
-impl Report for RollStatus {
+pub(super) struct RollReport<'a>(pub(super) &'a RollStatus);
+
+impl Report for RollReport<'_> {
     fn schema(&self) -> &'static str {
         "cluster-roll"
     }
 
     fn json(&self) -> Value {
-        json!(self)
+        json!(self.0)
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        let (style, state) = match self.state {
+        let Self(roll) = self;
+        let (style, state) = match roll.state {
             RollState::Running => (HEALTHY_STYLE, "running"),
             RollState::Finished => (HEALTHY_STYLE, "finished"),
             RollState::Cancelled => (WARNING_STYLE, "cancelled"),
             RollState::Halted => (ERROR_STYLE, "halted"),
-            RollState::None | _ => return writeln!(page, "{}", self.summary),
+            RollState::None | _ => return writeln!(page, "{}", roll.summary),
         };
-        let why = self
+        let why = roll
             .halted
             .as_ref()
             .map(|why| format!(": {why}"))
             .unwrap_or_default();
         writeln!(page, "ROLL      {style}{state}{style:#}{why}")?;
-        for (heading, words) in [("COMMAND", &self.command), ("CHECK", &self.check)] {
-            let line = Vec::from_iter(words.iter().map(crate::common::words::quoted)).join(" ");
+        for (heading, words) in [("COMMAND", &roll.command), ("CHECK", &roll.check)] {
+            let line =
+                Vec::from_iter(words.iter().map(qctl_toolkit::common::words::quoted)).join(" ");
             write_section(page, heading, (!line.is_empty()).then_some(line))?;
         }
-        writeln!(page, "REBOOT    {}", self.reboot)?;
-        let width = self
+        writeln!(page, "REBOOT    {}", roll.reboot)?;
+        let width = roll
             .nodes
             .iter()
             .map(|node| node.name.len())
             .max()
             .unwrap_or(0);
-        let nodes = self.nodes.iter().map(|node| {
+        let nodes = roll.nodes.iter().map(|node| {
             let age = node.for_ms.map(format_duration_ms).unwrap_or_default();
             let detail = node.detail.as_deref().unwrap_or_default();
             format!(
@@ -125,7 +129,7 @@ impl Report for RollStatus {
             )
         });
         write_section(page, "NODES", nodes)?;
-        write_section(page, "NEXT", next_steps(self))
+        write_section(page, "NEXT", next_steps(roll))
     }
 }
 

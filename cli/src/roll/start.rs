@@ -1,9 +1,9 @@
 //! `qctl roll start`.
 
 use crate::client::change::Change;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
 use clap::builder::PossibleValuesParser;
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
 use quorum::service::requests::StartRoll;
 use quorum_core::roll::Reboot;
 
@@ -60,7 +60,7 @@ fn parse_seconds(text: &str) -> Result<u32, String> {
     if matches!(text, "0" | "0s") {
         return Ok(0);
     }
-    let seconds = crate::common::args::parse_duration(text)?
+    let seconds = qctl_toolkit::common::args::parse_duration(text)?
         .as_millis()
         .div_ceil(1000);
     u32::try_from(seconds).map_err(|_| "the duration is too long".to_owned())

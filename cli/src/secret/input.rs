@@ -1,8 +1,8 @@
 //! Reads the value of a secret from standard input.
 
-use crate::common::Context;
-use crate::common::exit::Failure;
 use nix::sys::termios::{LocalFlags, SetArg, SpecialCharacterIndices, tcgetattr, tcsetattr};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::Failure;
 use quorum_core::secret::VALUE_BYTES_MAX;
 use std::io::{self, IsTerminal, Read};
 

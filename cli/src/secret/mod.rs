@@ -4,9 +4,9 @@ mod input;
 
 use crate::client::change::Change;
 use crate::client::reads::Read;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{ERROR_STYLE, Report};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{ERROR_STYLE, Report};
 use quorum::service::requests::{GetSecrets, RemoveSecret, SecretList, SetSecret};
 use quorum_core::views::check_name;
 use serde_json::{Value, json};
@@ -69,7 +69,7 @@ impl Args {
         match self.verb {
             Verb::List(read) => {
                 let list = read.ask(context, &GetSecrets::default())?;
-                context.output.report(&list)?;
+                context.output.report(&ListReport(&list))?;
                 Ok(Exit::Done)
             }
             Verb::Set(args) => {
@@ -84,20 +84,23 @@ impl Args {
     }
 }
 
-impl Report for SecretList {
+struct ListReport<'a>(&'a SecretList);
+
+impl Report for ListReport<'_> {
     fn schema(&self) -> &'static str {
         "cluster-secrets"
     }
 
     fn json(&self) -> Value {
-        json!(self)
+        json!(self.0)
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        let Some(width) = self.secrets.iter().map(|one| one.name.len()).max() else {
+        let Self(list) = self;
+        let Some(width) = list.secrets.iter().map(|one| one.name.len()).max() else {
             return writeln!(page, "no secrets are set; for examples: qctl secret --help");
         };
-        for one in &self.secrets {
+        for one in &list.secrets {
             write!(page, "{:width$}  ", one.name)?;
             if !one.stored_on.is_empty() {
                 write!(page, "on {}; ", one.stored_on.join(", "))?;

@@ -2,8 +2,8 @@
 //! checker after every step.
 
 use super::report::{PropertyViolation, SimulationResults};
-use crate::common::exit::{Exit, Failure};
-use crate::common::{Context, clock};
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::{Context, Run, clock};
 use quorum_core::arbitration::{Guards, Mode};
 use quorum_sim::plan::{FixedParameters, NODES_MAX};
 use quorum_sim::run::Campaign;
@@ -51,7 +51,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "B", value_parser = parse_behaviour)]
     behaviour: Option<Behaviour>,
     /// The protocol: pr or scsi2; both unless given
-    #[arg(long, value_parser = crate::common::named::mode_parser())]
+    #[arg(long, value_parser = qctl_toolkit::common::named::mode_parser())]
     mode: Option<Mode>,
     /// Run until the totals of the long run are reached
     #[arg(long)]
@@ -65,9 +65,9 @@ fn parse_behaviour(name: &str) -> Result<Behaviour, String> {
     })
 }
 
-impl Args {
+impl Run for Args {
     /// Runs the simulation.
-    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
+    fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         // Keep the seed short enough to type.
         let seed = self
             .seed
@@ -111,7 +111,9 @@ impl Args {
         context.output.report(&simulated)?;
         Ok(if passed { Exit::Done } else { Exit::No })
     }
+}
 
+impl Args {
     fn is_done(&self, campaign: &Campaign) -> bool {
         if !self.long {
             return campaign.runs() >= self.runs;

@@ -1,10 +1,10 @@
 //! `qctl sim cluster`: simulates many whole clusters from one seed, and runs every checker after
 //! every step.
 
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
-use crate::common::{Context, clock};
 use crate::compat;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
+use qctl_toolkit::common::{Context, Run, clock};
 use quorum_core::node::Guards;
 use quorum_sim::cluster;
 use schemars::JsonSchema;
@@ -111,17 +111,9 @@ struct SimulationResults {
     rare: Vec<String>,
 }
 
-impl Args {
-    /// Returns the number of nodes for `seed`, if its cluster is to be large.
-    fn large_size(&self, seed: u64) -> Option<u8> {
-        let (small, large) = LONG_RUN_MIX;
-        let is_mixed_in = self.long && !self.honest_disk && seed % (small + large) >= small;
-        let drawn = (self.large || is_mixed_in).then(|| cluster::large_cluster_size(seed));
-        self.nodes.or(drawn)
-    }
-
+impl Run for Args {
     /// Runs the simulation.
-    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
+    fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         // Keep the seed short enough to type.
         let fresh = || RandomState::new().hash_one("a fresh seed") >> 32;
         let one_fault = self.one_fault;
@@ -196,6 +188,16 @@ impl Args {
         context.output.report(&simulated)?;
         let passed = simulated.failed.is_none() && simulated.rare.is_empty();
         Ok(if passed { Exit::Done } else { Exit::No })
+    }
+}
+
+impl Args {
+    /// Returns the number of nodes for `seed`, if its cluster is to be large.
+    fn large_size(&self, seed: u64) -> Option<u8> {
+        let (small, large) = LONG_RUN_MIX;
+        let is_mixed_in = self.long && !self.honest_disk && seed % (small + large) >= small;
+        let drawn = (self.large || is_mixed_in).then(|| cluster::large_cluster_size(seed));
+        self.nodes.or(drawn)
     }
 }
 

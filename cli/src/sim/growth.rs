@@ -1,9 +1,9 @@
 //! `qctl sim growth`: measures how the cost of a change, a join and a failover scales with cluster
 //! size, without other faults.
 
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{HEADING_STYLE, Report};
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{HEADING_STYLE, Report};
+use qctl_toolkit::common::{Context, Run};
 use quorum_sim::cluster::{Cost, Scaling};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -31,9 +31,9 @@ pub(crate) struct Args {
 
 struct GrowthReport(Vec<Scaling>);
 
-impl Args {
+impl Run for Args {
     /// Measures each cluster size.
-    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
+    fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let mut grown = GrowthReport(Vec::new());
         for nodes in self.nodes {
             let growth = Scaling::of(nodes).map_err(|error| {

@@ -1,8 +1,10 @@
 //! The statistics of an arbitration simulation, as text and JSON.
 
-use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
-use crate::common::schema::ModeName;
 use crate::compat::TimelineEntry;
+use qctl_toolkit::common::output::{
+    DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report,
+};
+use qctl_toolkit::common::schema::ModeName;
 use quorum_core::arbitration::Mode;
 use quorum_sim::counts::Counts;
 use quorum_sim::run::Outcome;

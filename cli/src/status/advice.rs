@@ -29,7 +29,7 @@ pub(super) fn next_steps(
     if status.owner.is_none() && own.is_some_and(|own| own.leaving) {
         return vec!["qctl cluster start   (rejoins the cluster)".to_owned()];
     }
-    let disk = crate::common::words::quoted(&status.disk.name);
+    let disk = qctl_toolkit::common::words::quoted(&status.disk.name);
     if findings.first(Kind::RunsWithoutDisk).is_some() {
         return vec![format!(
             "bring {disk} back. Until then LEAVE ALL OTHER MACHINES OFF"

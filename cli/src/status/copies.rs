@@ -3,11 +3,11 @@
 
 use super::findings::Findings;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::common::Context;
-use crate::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE};
-use crate::common::report::Merged;
 use crate::compat::status::is_empty_copy;
 use crate::status::format_duration_ms;
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE};
+use qctl_toolkit::common::report::Merged;
 use quorum::service::node::Group;
 use quorum::service::requests::{DataCopy, GetCopies};
 use quorum_core::views::Resource;

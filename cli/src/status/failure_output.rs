@@ -1,9 +1,9 @@
 //! The last output of failed commands and health checks, for `qctl status` and `qctl why`.
 
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::common::exit::Exit;
-use crate::common::output::DETAIL_STYLE;
 use crate::events::timestamps;
+use qctl_toolkit::common::exit::Exit;
+use qctl_toolkit::common::output::DETAIL_STYLE;
 use quorum::service::node::{Group, Status};
 use quorum::service::requests::{FailedOutput, GetOutput};
 use quorum_core::kinds::TypeFacts;

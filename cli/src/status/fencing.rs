@@ -1,8 +1,8 @@
 //! Shows what each group's failover waits for.
 
 use crate::client::host::Host;
-use crate::common::exit::Failure;
-use crate::common::output::WARNING_STYLE;
+use qctl_toolkit::common::exit::Failure;
+use qctl_toolkit::common::output::WARNING_STYLE;
 use quorum::service::node::{Group, GroupFencing};
 use quorum_core::fencing::FencingMethod;
 use std::collections::{BTreeMap, BTreeSet};

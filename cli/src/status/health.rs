@@ -1,7 +1,7 @@
 //! Fetches the status together with the service's verdict on it.
 
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::common::exit::Failure;
+use qctl_toolkit::common::exit::Failure;
 use quorum::service::node::{Health, Status, StatusWithHealth};
 use quorum::service::requests::GetHealth;
 

@@ -1,10 +1,10 @@
 //! `qctl history`: prints the outages and the availability of groups.
 
 use crate::client::reads::Read;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, Report};
 use crate::events::timestamps::format_local_time;
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, Report};
 use quorum::service::requests::{GetHistory, GroupHistory, History, Outage};
 use quorum_core::history::span_text;
 use serde_json::{Value, json};

@@ -18,16 +18,16 @@ pub(crate) mod upgrade_notes;
 pub(crate) mod why;
 
 use crate::client::host::Host;
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{
-    DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE,
-};
 use advice::next_steps;
 use copies::GroupCopies;
 use failure_output::{CapturedOutput, failures};
 use findings::Findings;
 use instances::{Parents, Row};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{
+    DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE,
+};
 use quorum::kinds::handed_on::detect_from_settings;
 use quorum::service::node::{
     Group, Health, HealthState, NodeStatus, Resource, Status, StatusWithHealth,

@@ -1,8 +1,8 @@
 //! `qctl status --nagios`: one line and an exit code, as Nagios and Icinga expect of a plugin.
 
 use super::health;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{Colour, Output};
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{Colour, Output};
 use quorum::service::node::{HealthState, StatusWithHealth};
 use std::ffi::OsString;
 use std::process::ExitCode;

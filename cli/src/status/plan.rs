@@ -2,9 +2,9 @@
 
 use super::fencing::Fencing;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::output::{ERROR_STYLE, Report};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::output::{ERROR_STYLE, Report};
 use quorum::service::node::{Condition, Plan, PlanWithFencing};
 use quorum::service::requests::{Method, PlanDiskFails, PlanNetworkFails, PlanNodeFails, Request};
 use schemars::JsonSchema;

@@ -1,7 +1,7 @@
 //! The next steps in `qctl status` for quorum disks that do not respond, and for a lost quorum.
 
 use super::quorum_disks::display_name;
-use crate::common::words::quoted;
+use qctl_toolkit::common::words::quoted;
 use quorum::service::hosted::{DiskName, HostKind};
 use quorum::service::node::{NodeStatus, SetDisk, Status};
 

@@ -1,7 +1,7 @@
 //! Shows the quorum disks, and warns if one machine hosts the only one that votes.
 
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::common::output::{ERROR_STYLE, Report};
+use qctl_toolkit::common::output::{ERROR_STYLE, Report};
 use quorum::service::hosted::DiskName;
 use quorum::service::node::DiskSet;
 use quorum::service::requests::GetHostedDisks;

@@ -1,8 +1,8 @@
 //! Adds the notes about an unfinished upgrade to a report.
 
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::common::output::Report;
-use crate::common::report::Merged;
+use qctl_toolkit::common::output::Report;
+use qctl_toolkit::common::report::Merged;
 use quorum::service::documents::Versions;
 use quorum::service::requests::GetVersions;
 use schemars::JsonSchema;

@@ -2,14 +2,14 @@
 
 use crate::client::change::Change;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::common::Context;
-use crate::common::exit::{Exit, Failure};
-use crate::common::interrupt::Interrupts;
-use crate::common::output::{ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, SlowNotice};
-use crate::disk::plan::Consent;
 use crate::node::admission::{admission_notice, founding_failure, read_token};
 use crate::node::listen::{ListenArgs, format_addresses};
 use crate::status::quorum_disks::{INVITE_COMMAND, write_warning};
+use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::interrupt::Interrupts;
+use qctl_toolkit::common::output::{ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, SlowNotice};
+use qctl_toolkit::disk::plan::Consent;
 use quorum::service::founding::{Founding, FoundingError, LogOnDisk, Recovery};
 use quorum::service::hosted::witness::{self, Witness, WitnessSeat, WitnessStatus};
 use quorum::service::node::ServeError;

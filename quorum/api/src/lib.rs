@@ -8,10 +8,11 @@ pub mod client;
 mod compat;
 pub mod constraints;
 pub mod documents;
-pub mod exit;
 pub mod extensible;
 pub mod prometheus;
 pub mod published;
 pub mod requests;
 pub mod units;
 pub mod watch;
+
+pub use quorum_arbiter::internal::exit;

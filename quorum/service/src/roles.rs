@@ -8,8 +8,9 @@ use crate::roll::hook::runner;
 use clap::Parser;
 use quorum_api::exit::Exit;
 use quorum_arbiter::host::node_files::Places;
+use quorum_arbiter::internal::roles::{KeeperRole, RoleError, io_failure};
 use quorum_arbiter::internal::template;
-use quorum_arbiter::keeper::{self, DeadlineAction, KeeperArgs, keep};
+use quorum_arbiter::keeper;
 use quorum_resources::kinds::{CANNOT_RUN_HERE, worker};
 use quorum_resources::monitor::{self, Monitor, Settings, end_everything};
 use quorum_resources::{check_program, launch, watchdog};
@@ -24,7 +25,7 @@ use std::time::Duration;
 pub enum Role {
     /// The keeper that supervises a command for qctl
     #[command(name = keeper::ROLE, hide = true)]
-    Keeper(Args),
+    Keeper(KeeperRole),
     /// The process from which a monitor forks its keepers
     #[command(skip)]
     Template(RawFd),
@@ -135,55 +136,6 @@ impl Role {
     }
 }
 
-/// The keeper of a command.
-#[derive(clap::Args, Debug)]
-pub struct Args {
-    /// The descriptor of the socket to the parent process
-    #[arg(long)]
-    channel: RawFd,
-    /// The deadline until which the command may run
-    #[arg(long)]
-    until_ns: u64,
-    /// The descriptor of the shared memory in which the deadline is extended
-    #[arg(long)]
-    deadline: Option<RawFd>,
-    /// At the deadline, send TERM, and KILL after this time
-    #[arg(long, required_unless_present = "freeze")]
-    loss_grace_ns: Option<u64>,
-    /// At the deadline, freeze the command
-    #[arg(long)]
-    freeze: bool,
-    /// The command's working directory
-    #[arg(long)]
-    directory: Option<PathBuf>,
-    /// The command's control group
-    #[arg(long)]
-    cgroup: Option<PathBuf>,
-    /// The command
-    #[arg(last = true, required = true)]
-    command: Vec<OsString>,
-}
-
-impl Args {
-    /// Supervises the command until all its processes have exited.
-    fn run(self) -> Result<Exit, RoleError> {
-        let grace = self.loss_grace_ns.map(Duration::from_nanos);
-        let charge = KeeperArgs {
-            channel: self.channel,
-            until: Duration::from_nanos(self.until_ns),
-            deadline: self.deadline,
-            at_the_end: grace.map_or(DeadlineAction::Freeze, |grace| DeadlineAction::Stop {
-                grace,
-            }),
-            directory: self.directory,
-            cgroup: self.cgroup,
-            command: self.command,
-        };
-        keep(charge).map_err(|error| io_failure("cannot supervise the command", &error))?;
-        Ok(Exit::Done)
-    }
-}
-
 /// The monitor of a node's groups.
 #[derive(clap::Args, Debug)]
 pub struct MonitorArgs {
@@ -274,33 +226,4 @@ impl WorkerArgs {
         })?;
         Ok(Exit::Done)
     }
-}
-
-/// Why a helper process failed.
-#[derive(Debug)]
-pub struct RoleError {
-    /// The process's exit code.
-    pub exit: Exit,
-    /// What happened.
-    pub message: String,
-    /// What to do next.
-    pub next: &'static str,
-}
-
-impl RoleError {
-    const fn new(exit: Exit, message: String, next: &'static str) -> Self {
-        Self {
-            exit,
-            message,
-            next,
-        }
-    }
-}
-
-fn io_failure(what: &str, error: &io::Error) -> RoleError {
-    RoleError::new(
-        Exit::CannotOpen,
-        format!("{what}: {error}"),
-        "this is an internal command, meant to be started by qctl itself",
-    )
 }

@@ -3,7 +3,7 @@
 use super::cib::{Agent, parse_flag};
 use super::draft::{Indexes, Parameters};
 use super::primitive::{Inherited, Translation};
-use crate::common::text_file;
+use qctl_toolkit::common::text_file;
 use quorum_resources::kinds::vm::{self, Definition};
 use quorum_resources::kinds::{self, address, handed_on, mirror, ocf, postgresql, unit};
 use std::path::Path;

@@ -47,10 +47,10 @@ mod validation;
 
 pub(crate) use report::Imported;
 
-use crate::common::exit::{Exit, Failure};
-use crate::common::{Context, text_file};
 use cib::Cib;
 use draft::{Draft, DrbdDevice};
+use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::{Context, Run, text_file};
 use quorum::service::configuration::OfflineCluster;
 use std::path::PathBuf;
 
@@ -69,7 +69,7 @@ Examples:
   qctl pacemaker import cib.xml > web.toml
   qctl config simulate web.toml
   qctl config apply web.toml")]
-pub(super) struct Args {
+pub(crate) struct Args {
     /// The CIB as XML, or - for standard input
     file: PathBuf,
     /// A DRBD resource's backing volume and minor number (default: ask drbdadm); may be repeated
@@ -86,8 +86,8 @@ fn parse_drbd_resource(text: &str) -> Result<(String, DrbdDevice), &'static str>
     parse().ok_or("expected NAME=VOLUME:MINOR, such as r0=/dev/vg0/db:0")
 }
 
-impl Args {
-    pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
+impl Run for Args {
+    fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let text = text_file::read(&self.file, CIB_BYTES_MAX)?;
         let name = text_file::name(&self.file);
         let not_a_cib = |why: String| {

@@ -3,7 +3,7 @@
 use super::cib::{Cib, id};
 use super::draft::{Draft, Omission, Start, one_line};
 use super::inheritance::differing_members;
-use crate::common::output::Report;
+use qctl_toolkit::common::output::Report;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};

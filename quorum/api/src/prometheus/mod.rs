@@ -1,10 +1,9 @@
 //! Metrics in Prometheus' text format.
 
 mod node;
-mod text;
 
 pub use node::node_page;
-pub use text::{Histogram, Page, as_f64};
+pub use quorum_arbiter::internal::prometheus::{Histogram, Page, as_f64};
 
 /// The media type of a page.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";

@@ -4,13 +4,18 @@
 pub mod admission;
 pub mod children;
 pub mod descriptors;
+pub mod exit;
 pub mod files;
 pub mod memory;
 pub mod oom;
 pub mod periodic;
 pub mod presence;
+pub mod prometheus;
+#[cfg(feature = "roles")]
+pub mod roles;
 pub mod setup;
 pub mod threads;
+pub mod units;
 
 /// The process from which a monitor forks its keepers.
 pub mod template {

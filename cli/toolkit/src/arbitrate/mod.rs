@@ -1,0 +1,192 @@
+//! `qctl arbitrate`: takes the disk, defends it, and runs a command while this node owns it.
+//!
+//! * [`setup`]: turns the arguments into settings for the disk, the protocol and the node.
+//! * [`session`]: the main loop, which feeds events to `Tenancy` and executes its outputs.
+//! * [`mount`]: the file system that the owner mounts (`--mount`).
+//! * [`quorum_log`]: the log that the owner claims and parks in (`--log`).
+//! * [`events`]: the name, fields and message of every event.
+//! * [`event_text`]: converts the arbiter's notices to those events.
+//! * [`record`], [`timeline`], [`printer`]: timestamped events, printed as JSON or text on a
+//!   separate thread.
+//! * [`live_status`]: the current state, for metrics and other local programs.
+//! * [`systemd`]: notifications to the service manager.
+
+mod event_text;
+mod events;
+mod live_status;
+mod mount;
+mod outcome;
+mod phrases;
+mod printer;
+mod quorum_log;
+pub(crate) mod record;
+mod session;
+pub mod setup;
+mod standby_thread;
+mod systemd;
+pub(crate) mod timeline;
+
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::ResultsDestination;
+use crate::common::{Context, program};
+use crate::log::create::DEFAULT_CLUSTER_NAME;
+use crate::metrics;
+use live_status::LiveStatus;
+use quorum_arbiter::internal::memory;
+use setup::{ModeArg, ProfileArg};
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// `qctl arbitrate`.
+#[derive(clap::Args, Debug)]
+#[command(after_help = "\
+Examples:
+  qctl arbitrate /dev/disk/by-id/wwn-0x5000c500a1b2c3d4
+      take the disk and keep it; Ctrl-C releases it
+  qctl arbitrate --wait /dev/sdb -- /usr/local/bin/db-server
+      run a server on whichever node owns the disk
+  qctl arbitrate --wait --log disk /dev/sdb -- db-server
+      the same, with a log on the disk, so the next node does not have to wait
+  qctl arbitrate --wait=30s --profile fast 'emu:/tmp/q?nexus=a' -- sleep 60
+      try it on an emulated disk
+
+CMD runs in its own process group, with QCTL_DISK, QCTL_KEY and, with --log,
+QCTL_EPOCH in its environment. On a terminal, CMD runs in the foreground: ^C
+goes to CMD instead of qctl, and ^Z is ignored because an owner must keep
+running. CMD and its descendants exit with qctl, even if qctl is killed. If the
+disk is lost, they receive TERM, then KILL after the grace period, before
+another node can become the owner.
+
+When CMD exits, the disk is released, or parked with --log. A waiting node
+checks for a parked disk ten times per defend interval, and immediately on
+SIGUSR1.
+
+Exit status:
+  0    stopped cleanly
+  24   another node holds the disk
+  106  this node was the owner and lost the disk
+  107  nothing was started because the disk is in use on this host (mounted
+       here or in a container, used for swap, or held)
+  112  the disk was not released because the --mount file system could not be
+       unmounted, or is still mounted in a container
+  113  the disk belongs to another cluster
+With CMD, exits with CMD's status (128 + n for signal n), unless the disk was
+lost (106) or never owned (24).")]
+pub(crate) struct Args {
+    /// The disk: /dev/sdX, /dev/sgN, /dev/disk/by-id/..., /dev/mapper/..., /dev/nvmeXnY, or
+    /// emu:FILE?nexus=NAME
+    disk: String,
+    /// The protocol. With scsi2, every challenge resets the disk, which leaves it open to all nodes
+    /// until the owner reserves it again: up to 3% of the time while another node waits
+    #[arg(long, value_enum, default_value = "auto")]
+    mode: ModeArg,
+    /// The timing profile: classic, default or fast. Must be the same on every node of the cluster
+    #[arg(long, default_value = "default")]
+    profile: ProfileArg,
+    /// Instead of a profile, use timings that replace a dead owner within this time. Must be the
+    /// same on every node of the cluster; `qctl sim times --takeover DURATION` prints the timings
+    #[arg(long, value_name = "DURATION", conflicts_with = "profile", value_parser = crate::common::args::parse_positive_duration)]
+    takeover: Option<Duration>,
+    /// The cluster's name. Nodes with different names or timings treat each other as foreign
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_CLUSTER_NAME)]
+    cluster: String,
+    /// This node's number in the cluster, 1 to 255 [default: derived from this machine's ID]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
+    node: Option<u8>,
+    /// Keep contending while another node holds the disk, for at most DURATION if given
+    #[arg(long, value_name = "DURATION", num_args = 0..=1, require_equals = true,
+          value_parser = crate::common::args::parse_positive_duration)]
+    wait: Option<Option<Duration>>,
+    /// Take the disk only if it has no holder
+    #[arg(long)]
+    no_preempt: bool,
+    /// PREEMPT instead of PREEMPT AND ABORT, for targets that hang in the latter
+    #[arg(long)]
+    no_abort: bool,
+    /// Continue even if the target loses reservations on power loss. Any node can then write until
+    /// the owner has reserved the disk again
+    #[arg(long)]
+    accept_no_aptpl: bool,
+    /// Remove the registrations of another cluster, and take its disk
+    #[arg(long)]
+    evict_foreign: bool,
+    /// The quorum log: `disk` for a log on the disk itself, or a file or block device (see
+    /// `qctl log create`). The owner claims the next epoch before CMD starts. A clean stop parks
+    /// the disk instead of releasing it: the disk stays held, and the next node takes it
+    /// immediately
+    #[arg(long, value_name = "WHERE")]
+    log: Option<quorum_log::LogLocation>,
+    /// Mount this file system after winning the disk and before CMD starts, and unmount it after
+    /// CMD exits. The log may be a file in it; a clean stop then releases the disk, because no
+    /// other node could read the parked mark
+    #[arg(long, value_name = "DEVICE:DIR")]
+    mount: Option<mount::Mount>,
+    /// Time between TERM and KILL when CMD is stopped. Capped by the timings when the disk is lost
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::common::args::parse_duration)]
+    grace: Duration,
+    /// Arm this watchdog while the disk is held: it resets the machine if qctl neither proves
+    /// ownership nor stops
+    #[arg(long, value_name = "PATH")]
+    watchdog: Option<PathBuf>,
+    /// Use the watchdog even if it cannot be disarmed again
+    #[arg(long, requires = "watchdog")]
+    watchdog_nowayout_ok: bool,
+    /// Keep locks and serials in this directory, to simulate a separate host (locally emulated
+    /// disks only)
+    #[arg(long, value_name = "DIR", hide = true)]
+    host_files: Option<PathBuf>,
+    /// Where to write events: stdout, stderr, none, or a file to append to. Redirecting them leaves
+    /// standard output to CMD
+    #[arg(long, value_name = "WHERE", default_value = "stdout")]
+    events: ResultsDestination,
+    /// Serve Prometheus metrics on this address and port, or on this local port
+    #[arg(long, value_name = "ADDRESS")]
+    metrics: Option<metrics::Address>,
+    /// Run this shell command once on becoming the owner; it is not stopped when ownership ends
+    #[arg(long, value_name = "CMD", conflicts_with = "command")]
+    then: Option<String>,
+    /// Run this command while this node owns the disk
+    #[arg(last = true, value_name = "CMD")]
+    command: Vec<OsString>,
+}
+
+impl Args {
+    /// Validates the command line before the disk is touched.
+    fn validate(&self) -> Result<(), Failure> {
+        // The program may be on the file system of --mount, which is not mounted yet.
+        if self.mount.is_some() {
+            return program::reject_empty_command(&self.command);
+        }
+        program::check_program_runnable(&self.command)
+    }
+
+    /// Starts the metrics server, if requested, and returns a note with its URL.
+    fn serve_metrics(&self, status: &Arc<LiveStatus>) -> Result<Option<String>, Failure> {
+        let Some(address) = self.metrics else {
+            return Ok(None);
+        };
+        let status = Arc::clone(status);
+        let at = metrics::serve(address, move || status.metrics())?;
+        Ok(Some(format!("metrics at http://{at}/metrics")))
+    }
+
+    /// Runs the arbitration to completion.
+    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
+        // Block signals first so that all threads inherit the mask. Opening a disk may start a
+        // thread.
+        let signals = session::block_signals()?;
+        context.output.redirect_results(&self.events)?;
+        self.validate()?;
+        if !self.command.is_empty() {
+            // The keeper relies on this process to keep the program in memory.
+            memory::lock(memory::Code::All);
+        }
+        let status = Arc::new(LiveStatus::default());
+        let metrics = self.serve_metrics(&status)?;
+        let mut setup = setup::setup(&self, context)?;
+        setup.remarks.extend(metrics);
+        session::run(&self, setup, &status, signals, context)
+    }
+}

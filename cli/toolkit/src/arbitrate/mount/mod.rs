@@ -1,0 +1,211 @@
+//! The file system of `--mount`. Only the disk's owner mounts it, after the barrier against the
+//! previous owner's writes. The owner unmounts it before releasing the disk. An owner that loses
+//! the disk unmounts it once all the command's processes have exited.
+//!
+//! A file system can outlive its mount, in another mount namespace or through an open file
+//! ([`in_use`]). This module therefore checks whether the block device is in use:
+//!
+//! * Before the start and again before mounting, because a file system that is still active would
+//!   bring back pages from an earlier term.
+//! * After unmounting, because the disk may be released only when the device is unused.
+//! * After losing the disk. The file system is first shut down, if it supports that ([`shutdown`]),
+//!   so that it cannot write even if it stays active.
+//!
+//! The system calls block, so they run on separate threads that report to the session.
+
+use nix::errno::Errno;
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use quorum_arbiter::block::in_use;
+use quorum_arbiter::block::shutdown;
+use std::fs::{self, OpenOptions};
+use std::io;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::time::Duration;
+
+/// Number of retries of a clean unmount. An exiting process may still be closing its files.
+const UNMOUNT_RETRIES: u32 = 20;
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// How many times to check whether the device is still in use after this node loses the disk.
+/// Nothing waits for the result.
+const CHECKS_AFTER_LOSS: u32 = 3;
+
+/// The error that `umount` returns if nothing is mounted at the target.
+const NOT_MOUNTED_ERRNO: Errno = Errno::EINVAL;
+
+/// A block device and its mount point.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Mount {
+    source: PathBuf,
+    target: PathBuf,
+}
+
+impl FromStr for Mount {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let wanted = "expected DEVICE:DIRECTORY, such as /dev/disk/by-id/wwn-0x5000c500a1b2c3d4-part1:/srv/q";
+        let (source, target) = text.split_once(":/").ok_or(wanted)?;
+        if source.is_empty() {
+            return Err(wanted.to_owned());
+        }
+        let target = Path::new("/").join(target);
+        Ok(Self {
+            source: source.into(),
+            target,
+        })
+    }
+}
+
+impl Mount {
+    /// Formats the mount as `/dev/sdb1 on /srv/q`.
+    pub(super) fn describe(&self) -> String {
+        format!("{} on {}", self.source.display(), self.target.display())
+    }
+
+    /// Returns the block device.
+    pub(super) fn source(&self) -> &Path {
+        &self.source
+    }
+
+    /// Mounts the device and returns the file system type that the kernel accepted.
+    ///
+    /// # Errors
+    /// Returns the kernel's error. Also fails if a file system is still active on the device,
+    /// because mounting it again would show its cached data instead of the disk's contents.
+    pub(super) fn mount(&self) -> io::Result<String> {
+        self.ensure_unused(UNMOUNT_RETRIES)?;
+        let mut refused = io::Error::from_raw_os_error(libc::ENODEV);
+        for kind in block_fs_types(&fs::read_to_string("/proc/filesystems")?) {
+            let flags = MsFlags::MS_NODEV | MsFlags::MS_NOSUID;
+            match mount(
+                Some(&self.source),
+                &self.target,
+                Some(kind.as_str()),
+                flags,
+                None::<&str>,
+            ) {
+                Ok(()) => return Ok(kind),
+                // Wrong file system type.
+                Err(Errno::EINVAL) => {
+                    refused = io::Error::from_raw_os_error(libc::EINVAL);
+                }
+                Err(errno) => return Err(errno.into()),
+            }
+        }
+        Err(refused)
+    }
+
+    /// Flushes and unmounts the file system while this node still owns the disk. It is not an error
+    /// if it was already unmounted.
+    ///
+    /// # Errors
+    /// Fails if the file system is busy, or stays active after the unmount. The error names its
+    /// users, if they can be identified.
+    pub(super) fn unmount(&self) -> io::Result<()> {
+        let mut tries = UNMOUNT_RETRIES;
+        loop {
+            match umount2(&self.target, MntFlags::empty()) {
+                Ok(()) | Err(NOT_MOUNTED_ERRNO | Errno::ENOENT) => break,
+                Err(Errno::EBUSY) if tries > 0 => {
+                    tries -= 1;
+                    std::thread::sleep(RETRY_DELAY);
+                }
+                Err(Errno::EBUSY) => {
+                    return Err(io::Error::other(format!(
+                        "{} is in use: {}",
+                        self.source.display(),
+                        in_use::describe_device_users(&self.source)
+                    )));
+                }
+                Err(errno) => return Err(errno.into()),
+            }
+        }
+        self.ensure_unused(UNMOUNT_RETRIES)
+    }
+
+    /// Detaches the file system after the disk was lost. Unwritten data is deliberately discarded.
+    ///
+    /// # Errors
+    /// Fails if the file system stays active. If it supports shutdown, it cannot write even then.
+    pub(super) fn detach(&self) -> io::Result<()> {
+        let shut_down = self.shut_down();
+        match umount2(&self.target, MntFlags::MNT_DETACH) {
+            Ok(()) | Err(NOT_MOUNTED_ERRNO | Errno::ENOENT) => {}
+            Err(errno) => return Err(errno.into()),
+        }
+        self.ensure_unused(CHECKS_AFTER_LOSS)
+            .map_err(|error| match shut_down {
+                Ok(()) => io::Error::other(format!(
+                    "the file system is shut down and cannot write, but {error}"
+                )),
+                Err(_) => error,
+            })
+    }
+
+    fn shut_down(&self) -> io::Result<()> {
+        let mut options = OpenOptions::new();
+        options.read(true).custom_flags(libc::O_DIRECTORY);
+        let root = options.open(&self.target)?;
+        // If our file system is already unmounted, the mount point now belongs to the host's own
+        // file system.
+        if root.metadata()?.dev() != fs::metadata(&self.source)?.rdev() {
+            return Err(NOT_MOUNTED_ERRNO.into());
+        }
+        shutdown::shut_down(&root).map_err(io::Error::from)
+    }
+
+    fn ensure_unused(&self, attempts: u32) -> io::Result<()> {
+        match in_use::describe_claimant(&self.source, attempts)? {
+            None => Ok(()),
+            Some(by) => Err(io::Error::other(by)),
+        }
+    }
+}
+
+/// Returns the file system types that use block devices, in the kernel's order.
+fn block_fs_types(proc_filesystems: &str) -> Vec<String> {
+    let on_blocks = proc_filesystems
+        .lines()
+        .filter_map(|line| line.strip_prefix('\t'));
+    on_blocks.map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mount_is_a_device_and_an_absolute_directory() {
+        let mount: Mount = "/dev/disk/by-path/pci-0000:00:1f.2-part1:/srv/q"
+            .parse()
+            .unwrap();
+        assert_eq!(
+            mount.describe(),
+            "/dev/disk/by-path/pci-0000:00:1f.2-part1 on /srv/q"
+        );
+        for wrong in ["/dev/sdb", "/dev/sdb:srv", ":/srv", ""] {
+            assert!(wrong.parse::<Mount>().is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn only_file_systems_on_block_devices_are_tried() {
+        assert_eq!(
+            block_fs_types("nodev\tproc\n\text4\nnodev\ttmpfs\n\tntfs3\n"),
+            ["ext4", "ntfs3"]
+        );
+    }
+
+    #[test]
+    fn missing_device_is_an_error() {
+        let mount: Mount = "/nonexistent/device:/nonexistent/directory"
+            .parse()
+            .unwrap();
+        assert!(mount.mount().is_err());
+        assert!(mount.unmount().is_err());
+        assert!(mount.detach().is_err());
+    }
+}

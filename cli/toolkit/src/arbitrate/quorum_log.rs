@@ -1,0 +1,303 @@
+//! Manages the quorum log of an arbitration (`--log`). Locates the log, claims it for writing once
+//! this node holds the disk (`Held`), and writes the hand-over marker.
+//!
+//! Log I/O can block, so it runs on separate threads that report to the session.
+
+use super::standby_thread::StandbyThread;
+use crate::common::exit::{Exit, Failure};
+use crate::common::words::quoted;
+use qlog::storage::FileStorage;
+use qlog::{Entry, Log, Lsn, OpenError, Replay, Root, Storage};
+use quorum_arbiter::arbiter::{Ownership, QuorumLog};
+use quorum_arbiter::log::{Claimed, ExpectedCluster, LogError, ParkError, claim};
+use quorum_arbiter::lun::Lun;
+use quorum_protocol::times::Times;
+use scsi::disk::Disk;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::sync::Arc;
+
+/// Where the log is.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum LogLocation {
+    /// On the arbitrated disk, starting at its first block.
+    Disk,
+    /// In this file or on this block device.
+    Path(PathBuf),
+}
+
+impl LogLocation {
+    /// Fails if the file or block device does not exist.
+    pub(super) fn ensure_exists(&self) -> Result<(), Failure> {
+        match self {
+            Self::Path(path) if !path.exists() => Err(missing_log_error(path)),
+            Self::Path(_) | Self::Disk => Ok(()),
+        }
+    }
+}
+
+impl FromStr for LogLocation {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text {
+            "" => Err("expected `disk`, a file or a block device".to_owned()),
+            "disk" => Ok(Self::Disk),
+            path => Ok(Self::Path(PathBuf::from(path))),
+        }
+    }
+}
+
+/// Access to the quorum log, both before and after this node claims it for writing.
+pub(super) struct LogAccess {
+    backing: LogBackingStore,
+    cluster: String,
+    times: Times,
+    node: u8,
+    thread: StandbyThread,
+}
+
+#[derive(Clone)]
+enum LogBackingStore {
+    Lun(Lun),
+    Path(PathBuf),
+}
+
+/// A claimed log on any kind of storage.
+pub(super) type OwnedLog = Log<Arc<dyn Storage>>;
+
+/// A log that this node has claimed for writing, with the details to report about it.
+pub(super) struct Claim {
+    pub(super) log: Arc<OwnedLog>,
+    pub(super) checkpoint: Lsn,
+    pub(super) records: u64,
+    pub(super) next: Lsn,
+    pub(super) notes: Vec<String>,
+}
+
+impl LogAccess {
+    /// Prepares access to the log. If the log is on the arbitrated disk, takes the devices of
+    /// the disk's paths for block I/O.
+    pub(super) fn new(
+        location: &LogLocation,
+        disk: &mut Disk,
+        cluster: &str,
+        node: u8,
+        times: Times,
+    ) -> Result<Self, Failure> {
+        let backing = match location {
+            LogLocation::Path(path) => LogBackingStore::Path(path.clone()),
+            LogLocation::Disk => {
+                let lun = Lun::on_disk(disk, times.command_bound).map_err(|error| {
+                    let message = format!("--log disk: {error}");
+                    if error.kind() == io::ErrorKind::Unsupported {
+                        let next =
+                            "specify a file or a block device: --log /dev/disk/by-id/...-part1";
+                        return Failure::new(Exit::Unsupported, message, next);
+                    }
+                    let next = format!("qctl disk show {}", quoted(&disk.name));
+                    Failure::new(Exit::Transport, message, next)
+                })?;
+                LogBackingStore::Lun(lun)
+            }
+        };
+        Ok(Self {
+            backing,
+            cluster: cluster.to_owned(),
+            times,
+            node,
+            thread: StandbyThread::start(),
+        })
+    }
+
+    /// Rejects storage that holds no log, or the log of another cluster. Runs before this node
+    /// sends any command that other nodes would notice. If another node's reservation prevents the
+    /// read, the check is deferred until this node holds the disk.
+    pub(super) fn validate(&self, location: &LogLocation, disk: &str) -> Result<(), Failure> {
+        let root = match &self.backing {
+            LogBackingStore::Lun(lun) => qlog::peek(&lun.reader()),
+            LogBackingStore::Path(path) => match FileStorage::open(path) {
+                Ok(storage) => qlog::peek(&storage),
+                Err(error) => return Err(unusable_log_error(location, disk, &error.into())),
+            },
+        };
+        let wanted = ExpectedCluster {
+            name: &self.cluster,
+            times: Some(&self.times),
+        };
+        let checked = match root {
+            Ok(root) => wanted.check(&root.cluster),
+            Err(error @ (OpenError::NotALog | OpenError::NewerFormat { .. })) => Err(error.into()),
+            Err(_) => Ok(()),
+        };
+        checked.map_err(|error| unusable_log_error(location, disk, &error))
+    }
+
+    /// Returns whether every write returned GOOD and only a read failed. If the hand-over mark was
+    /// sent, the failure happened while reading the mark back.
+    pub(super) fn only_a_read_failed(&self) -> bool {
+        match &self.backing {
+            LogBackingStore::Lun(lun) => lun.only_a_read_failed(),
+            LogBackingStore::Path(_) => false,
+        }
+    }
+
+    /// Returns the log's unit, if the log is on the arbitrated disk itself.
+    pub(super) const fn lun(&self) -> Option<&Lun> {
+        match &self.backing {
+            LogBackingStore::Lun(lun) => Some(lun),
+            LogBackingStore::Path(_) => None,
+        }
+    }
+
+    /// Returns a reader with which the arbiter polls for the hand-over mark.
+    pub(super) fn reader(&self) -> Box<dyn QuorumLog> {
+        match &self.backing {
+            LogBackingStore::Lun(lun) => Box::new(lun.reader()),
+            LogBackingStore::Path(path) => Box::new(PathReader(path.clone())),
+        }
+    }
+
+    /// Claims the log on a separate thread and passes the result to `on_done`.
+    pub(super) fn claim(
+        &self,
+        ownership: Ownership,
+        on_done: impl FnOnce(Result<Claim, LogError>) + Send + 'static,
+    ) {
+        let (backing, cluster) = (self.backing.clone(), self.cluster.clone());
+        let (times, node) = (self.times, self.node);
+        self.thread.run(move || {
+            let storage = || backing.storage_for_owner(&ownership);
+            let wanted = ExpectedCluster {
+                name: &cluster,
+                times: Some(&times),
+            };
+            let claimed = claim(
+                storage,
+                &ownership,
+                wanted,
+                u32::from(node),
+                ReplayCounter::default,
+            );
+            on_done(claimed.map(|Claimed { log, replay, notes }| Claim {
+                next: log.position().next,
+                log: Arc::new(log),
+                checkpoint: replay.checkpoint,
+                records: replay.records,
+                notes: notes.iter().map(ToString::to_string).collect(),
+            }));
+        });
+    }
+
+    /// Writes the hand-over mark on a separate thread and passes the result to `on_done`.
+    pub(super) fn write_hand_over_mark(
+        &self,
+        log: Arc<OwnedLog>,
+        ownership: Ownership,
+        on_done: impl FnOnce(Result<(), ParkError>) + Send + 'static,
+    ) {
+        self.thread
+            .run(move || on_done(quorum_arbiter::log::park(&log, &ownership)));
+    }
+}
+
+impl LogBackingStore {
+    fn storage_for_owner(&self, ownership: &Ownership) -> io::Result<Arc<dyn Storage>> {
+        Ok(match self {
+            Self::Lun(lun) => Arc::new(lun.owned_by(ownership.clone())),
+            Self::Path(path) => Arc::new(FileStorage::open_for_writing(path)?),
+        })
+    }
+}
+
+/// A reader that opens the file for each read, so the file need not exist in advance.
+struct PathReader(PathBuf);
+
+impl QuorumLog for PathReader {
+    fn root(&mut self) -> Result<Root, String> {
+        let storage = FileStorage::open(&self.0).map_err(|error| error.to_string())?;
+        qlog::peek(&storage).map_err(|error| error.to_string())
+    }
+}
+
+/// A log's checkpoint position and record count.
+#[derive(Default)]
+struct ReplayCounter {
+    checkpoint: Lsn,
+    records: u64,
+}
+
+impl Replay for ReplayCounter {
+    fn checkpoint(&mut self, upto: Lsn, _state: &[u8]) {
+        self.checkpoint = upto;
+    }
+
+    fn record(&mut self, _entry: Entry<'_>) {
+        self.records += 1;
+    }
+}
+
+fn missing_log_error(path: &Path) -> Failure {
+    Failure::new(
+        Exit::NoSuch,
+        format!("--log: {} does not exist", path.display()),
+        format!(
+            "qctl log create {} --size 64MiB; or --log disk, for a log on the disk itself",
+            quoted(path.display())
+        ),
+    )
+}
+
+/// Builds the error for an unusable log that prevented this node from taking the disk, or made it
+/// release the disk.
+pub(super) fn unusable_log_error(location: &LogLocation, disk: &str, error: &LogError) -> Failure {
+    let location = match location {
+        LogLocation::Disk => disk.to_owned(),
+        LogLocation::Path(path) => path.display().to_string(),
+    };
+    let (exit, hint) = match error {
+        LogError::Fenced(_) => (
+            Exit::Lost,
+            "qctl disk show   (shows who holds the disk)".to_owned(),
+        ),
+        LogError::Storage(_) | LogError::Claim(_) => (
+            Exit::CannotOpen,
+            format!(
+                "qctl log show {}   (shows the readable parts)",
+                quoted(&location)
+            ),
+        ),
+        LogError::Foreign { found, .. } => (
+            Exit::Foreign,
+            format!("pass --cluster {} if you meant that cluster", quoted(found)),
+        ),
+        LogError::OtherTimes => (
+            Exit::Foreign,
+            format!(
+                "use the --mode and the --profile or --takeover that the log was created with: \
+                 qctl log show {}",
+                quoted(&location)
+            ),
+        ),
+        LogError::Open(error) if error.is_inconclusive() => {
+            (Exit::Unknown, crate::log::READ_AGAIN_HINT.to_owned())
+        }
+        LogError::Open(error) => match error {
+            OpenError::NotALog => (
+                Exit::NoSuch,
+                format!("qctl log create {}", quoted(&location)),
+            ),
+            OpenError::NewerFormat { .. } => (Exit::Unsupported, "use a newer qctl".to_owned()),
+            OpenError::Read { .. }
+            | OpenError::NoSuperblock { .. }
+            | OpenError::TwoOwners { .. }
+            | OpenError::Region(_)
+            | OpenError::Corrupt(_) => (
+                Exit::Medium,
+                format!("qctl log verify {}", quoted(&location)),
+            ),
+        },
+    };
+    Failure::new(exit, format!("the quorum log on {location}: {error}"), hint)
+}

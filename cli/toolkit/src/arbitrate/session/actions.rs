@@ -1,0 +1,198 @@
+//! Executes the outputs of `Tenancy` on the arbiter, the disk and the service manager.
+//!
+//! Calls that may hang in the kernel run on separate threads ([`crate::arbitrate::mount`],
+//! [`crate::arbitrate::quorum_log`]), which report their results to the main loop.
+
+use super::{Message, Session, instant_to_moment};
+use crate::arbitrate::mount::Mount;
+use crate::arbitrate::record::What;
+use crate::arbitrate::setup::STILL_IN_USE_HINT;
+use crate::arbitrate::{event_text, quorum_log};
+use crate::common::exit::{Exit, Failure, Outcome};
+use quorum_arbiter::keeper::SupervisedCommand;
+use quorum_protocol::internal::outputs::TenancyOutput;
+use quorum_protocol::tenancy::{Input, Output, Phase};
+use std::time::Duration;
+
+/// Time allowed for releasing the disk, in addition to the time that `Tenancy` spends waiting.
+const RELEASE_MARGIN: Duration = Duration::from_secs(5);
+
+impl Session<'_> {
+    /// Executes `output`. Returns the resulting input if it is available immediately.
+    pub(super) fn execute(&mut self, output: Output) -> Option<Input> {
+        match output.into() {
+            TenancyOutput::Enter(phase) => self.notify_manager(phase),
+            TenancyOutput::Mount => {
+                self.spawn_mount_action(|mount| Message::Mounted(mount.mount()));
+            }
+            TenancyOutput::Unmount => {
+                let log = self.claimed.take();
+                self.spawn_mount_action(move |mount| {
+                    // Ignore a failure to close the log. The next owner then only has to read a
+                    // little more.
+                    let _closed = log.map(|log| log.close());
+                    Message::Unmounted(mount.unmount())
+                });
+            }
+            TenancyOutput::Detach => {
+                self.spawn_mount_action(|mount| Message::Detached(mount.detach()));
+            }
+            TenancyOutput::ClaimLog => return self.claim_log(),
+            TenancyOutput::KeepLog => {
+                if let Some(Ok(log)) = self.claim_result.take() {
+                    self.arbiter.record_log_claim(log.incarnation());
+                    self.claimed = Some(log);
+                }
+            }
+            TenancyOutput::DropLog => self.claimed = None,
+            TenancyOutput::BlameLog => self.report_log_failure(),
+            TenancyOutput::Mark => return self.send_hand_over_mark(),
+            TenancyOutput::Start => return self.start_command(),
+            TenancyOutput::StartErrand => self.start_then_command(),
+            TenancyOutput::Stop => self.command.iter().for_each(|it| it.stop(self.args.grace)),
+            TenancyOutput::Kill => self.command.iter().for_each(SupervisedCommand::kill),
+            TenancyOutput::Fence => self.command.iter().for_each(SupervisedCommand::fence),
+            TenancyOutput::KillKeeper => {
+                self.command.iter().for_each(SupervisedCommand::kill_keeper);
+            }
+            TenancyOutput::Release => self.arbiter.release(),
+            TenancyOutput::Park => self.arbiter.park(),
+            TenancyOutput::DisarmWatchdog => self.arbiter.disarm_watchdog(),
+            TenancyOutput::TellStopped {
+                at,
+                why,
+                handed_over,
+            } => {
+                let what = if handed_over {
+                    event_text::hand_over_event(&why, self.cluster)
+                } else {
+                    event_text::stop_event(&why, self.cluster)
+                };
+                self.print_at(instant_to_moment(at), what);
+            }
+            TenancyOutput::TellUnmounted { error } => self.report_unmounted(error),
+            TenancyOutput::TellMarked { error } => {
+                let epoch = self.claimed.take().map_or(0, |log| log.epoch().0);
+                self.print(What::LogParked { epoch, error });
+            }
+            TenancyOutput::TellLogHangs => {
+                self.print_remark(
+                    "the log is not responding; releasing the disk without updating the log",
+                );
+            }
+            TenancyOutput::TellAllHangs => {
+                self.print_remark(
+                    "shutdown is blocked in the kernel; giving up on the remaining cleanup",
+                );
+            }
+        }
+        None
+    }
+
+    fn print_remark(&mut self, text: &str) {
+        let text = text.to_owned();
+        self.print(What::Remark { text });
+    }
+
+    fn notify_manager(&self, phase: Phase) {
+        let manager = &self.manager;
+        match phase {
+            Phase::Owning => {
+                manager.set_status("owner of the disk");
+                manager.notify_ready();
+            }
+            Phase::Stopping => {
+                manager.set_status("stopping the command");
+                manager.notify_stopping(self.args.grace + RELEASE_MARGIN);
+            }
+            Phase::Releasing => {
+                manager.set_status("releasing the disk");
+                manager.notify_stopping(RELEASE_MARGIN);
+            }
+            Phase::Losing => {
+                manager.set_status("the disk is lost");
+                manager.notify_stopping(self.stop_time);
+            }
+            Phase::Contending => {}
+            _ => {}
+        }
+    }
+
+    // ------------------------------------------------------ the file system
+
+    /// Runs `act` on the file system of `--mount`, on a separate thread.
+    fn spawn_mount_action(&self, act: impl FnOnce(Mount) -> Message + Send + 'static) {
+        if let Some(mount) = self.args.mount.clone() {
+            let inbox = self.inbox_tx.clone();
+            std::thread::spawn(move || {
+                let _loop_is_over = inbox.send(act(mount));
+            });
+        }
+    }
+
+    pub(super) fn describe_mount(&self) -> String {
+        let mount = self.args.mount.as_ref();
+        mount.map_or_else(String::new, Mount::describe)
+    }
+
+    pub(super) fn print_unmounted(&mut self, error: Option<String>) {
+        let what = self.describe_mount();
+        self.print(What::Unmounted { what, error });
+    }
+
+    fn report_unmounted(&mut self, error: Option<String>) {
+        self.print_unmounted(error.clone());
+        if let Some(error) = error {
+            let what = self.describe_mount();
+            let failure = Failure::new(
+                Exit::Unknown,
+                format!("failed to unmount {what}, so the disk stays reserved: {error}"),
+                format!("{STILL_IN_USE_HINT}, then start and stop qctl on this node again"),
+            );
+            self.history.failure = Some(failure.outcome(Outcome::Unknown));
+        }
+    }
+
+    // -------------------------------------------------------------- the log
+
+    fn claim_log(&self) -> Option<Input> {
+        let (Some(log), Some(ownership)) = (&self.log, self.arbiter.ownership()) else {
+            return Some(Input::LogFailed { fenced: true });
+        };
+        let inbox = self.inbox_tx.clone();
+        log.claim(ownership, move |claimed| {
+            let _loop_is_over = inbox.send(Message::Log(claimed));
+        });
+        None
+    }
+
+    fn report_log_failure(&mut self) {
+        let Some(Err(error)) = self.claim_result.take() else {
+            return;
+        };
+        if let Some(place) = &self.args.log {
+            self.history.failure = Some(quorum_log::unusable_log_error(
+                place,
+                &self.args.disk,
+                &error,
+            ));
+        }
+        self.print_remark(&format!("the quorum log cannot be used: {error}"));
+    }
+
+    fn send_hand_over_mark(&mut self) -> Option<Input> {
+        let (Some(log), Some(ownership)) = (self.claimed.clone(), self.arbiter.ownership()) else {
+            return Some(Input::NotMarked);
+        };
+        let epoch = log.epoch().0;
+        self.print(What::LogParking { epoch });
+        let inbox = self.inbox_tx.clone();
+        let Some(access) = &self.log else {
+            return Some(Input::NotMarked);
+        };
+        access.write_hand_over_mark(log, ownership, move |sent| {
+            let _loop_is_over = inbox.send(Message::Parked(sent));
+        });
+        None
+    }
+}

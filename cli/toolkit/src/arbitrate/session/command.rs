@@ -1,0 +1,136 @@
+//! Starts the command after `--` or the shell line of `--then`, and handles their status reports.
+
+use super::{Message, Session};
+use crate::arbitrate::record::What;
+use quorum_arbiter::keeper::{
+    CommandUpdate, DEADLINE_EXPIRED_ERRNO, DeadlineAction, Job, Report, SpawnedChild,
+    SupervisedCommand, unblock_signals,
+};
+use quorum_protocol::tenancy::{Input, Phase};
+use std::process::{Command, Stdio};
+
+impl Session<'_> {
+    /// Starts the command under a keeper process, which tracks the proof of disk ownership. Returns
+    /// an input for `Tenancy` if the start cannot even be attempted.
+    pub(super) fn start_command(&mut self) -> Option<Input> {
+        let not_started = |errno| {
+            let unproved = false;
+            Some(Input::NotStarted { errno, unproved })
+        };
+        let Some(ownership) = self.arbiter.ownership() else {
+            return not_started(None);
+        };
+        let grace = self.loss_grace;
+        let at_the_end = DeadlineAction::Stop { grace };
+        let command = self.args.command.clone();
+        let job = Job::new(command, ownership.proved_until(), at_the_end).with(self.environment());
+        let inbox = self.inbox_tx.clone();
+        let kept = self.arbiter.lock_descriptors().and_then(|locks| {
+            SupervisedCommand::start(job.holding(locks), move |fate| {
+                let _loop_is_over = inbox.send(Message::Command(fate));
+            })
+        });
+        match kept {
+            Ok(kept) => {
+                kept.follow(ownership);
+                self.command = Some(kept);
+                None
+            }
+            Err(error) => not_started(error.raw_os_error().or(Some(libc::EAGAIN))),
+        }
+    }
+
+    /// Starts the `--then` command. The command may keep running after this node stops owning the
+    /// disk. If the command exits first, the node keeps the disk.
+    pub(super) fn start_then_command(&mut self) {
+        let Some(line) = self.args.then.clone() else {
+            return;
+        };
+        let mut command = Command::new("/bin/sh");
+        command.arg("-c").arg(&line).envs(self.environment());
+        for name in ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"] {
+            command.env_remove(name);
+        }
+        unblock_signals(&mut command);
+        match SpawnedChild::start(command.stdin(Stdio::null())) {
+            Ok(mut child) => {
+                self.print(What::Remark {
+                    text: format!("--then started as process {}: {line}", child.pid()),
+                });
+                let inbox = self.inbox_tx.clone();
+                std::thread::spawn(move || {
+                    let how = child
+                        .wait()
+                        .map_or_else(|e| e.to_string(), |s| s.to_string());
+                    let _loop_is_over =
+                        inbox.send(Message::ThenExited(format!("--then exited ({how})")));
+                });
+            }
+            Err(error) => self.print(What::Remark {
+                text: format!("--then could not be started: {error}"),
+            }),
+        }
+    }
+
+    fn environment(&self) -> Vec<(&'static str, String)> {
+        let mut environment = vec![("QCTL_DISK", self.args.disk.clone())];
+        let key = self
+            .arbiter
+            .ownership()
+            .and_then(|ownership| ownership.key());
+        environment.extend(key.map(|key| ("QCTL_KEY", key.to_string())));
+        let epoch = self.claimed.as_ref().map(|log| log.epoch());
+        environment.extend(epoch.map(|epoch| ("QCTL_EPOCH", epoch.to_string())));
+        environment
+    }
+
+    pub(super) fn on_command_report(&mut self, fate: CommandUpdate) {
+        match fate {
+            CommandUpdate::Told(Report::Started { pid }) => {
+                let words = self.args.command.iter().map(|word| word.to_string_lossy());
+                let command = words.collect::<Vec<_>>().join(" ");
+                self.print(What::CommandStarted { pid, command });
+            }
+            CommandUpdate::Told(Report::NotStarted { errno }) => {
+                self.command = None;
+                self.step(Input::NotStarted {
+                    errno: Some(errno),
+                    unproved: errno == DEADLINE_EXPIRED_ERRNO,
+                });
+            }
+            CommandUpdate::Told(Report::Terminating { unproved }) => {
+                let why = match (unproved, self.tenancy.phase()) {
+                    (true, _) => "ownership of the disk was not confirmed in time",
+                    (false, Phase::Losing) => "the disk is lost",
+                    (false, Phase::Owning | Phase::Stopping) => "asked to stop",
+                    (false, Phase::Contending | Phase::Releasing | _) => {
+                        "the command should not be running"
+                    }
+                };
+                let why = why.to_owned();
+                self.print(What::CommandTerminating { why });
+            }
+            CommandUpdate::Told(Report::Killing { processes }) => {
+                self.step(Input::Killing);
+                self.print(What::CommandKilled { processes });
+            }
+            CommandUpdate::Told(Report::Ended { status }) => self.on_command_exit(status),
+            // The session never requests these reports.
+            CommandUpdate::Told(Report::Frozen | Report::Thawed | _) => {}
+            CommandUpdate::KeeperDied => {
+                self.print(What::Remark {
+                    text: "the command's supervisor process was killed, along with all of the command's processes"
+                        .to_owned(),
+                });
+                // Report SIGKILL, which the kernel sent to the command.
+                self.on_command_exit(128 + 9);
+            }
+        }
+    }
+
+    fn on_command_exit(&mut self, status: u8) {
+        self.print(What::CommandEnded { status });
+        self.command = None;
+        self.step(Input::Ended { status });
+    }
+}

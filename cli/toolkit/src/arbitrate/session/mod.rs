@@ -1,0 +1,476 @@
+//! The arbitration driver: receives events from the arbiter, signals and the command, and feeds the
+//! arbiter.
+//!
+//! The [`Tenancy`](quorum_protocol::tenancy) state machine decides what to do and in which order. This
+//! module passes it the events and executes its outputs.
+//!
+//! | file | contents |
+//! |---|---|
+//! | this one | the main loop, which translates messages to inputs |
+//! | `actions` | executes outputs on the arbiter, the disk and the service manager |
+//! | `command` | the command that runs while this node owns the disk |
+//! | `start` | prerequisites for starting |
+//!
+//! Invariants:
+//! * The loop never blocks. It prints through a thread, the keeper acts independently, and calls
+//!   that may hang in the kernel run on separate threads.
+//! * A keeper that does not stop the command in time is killed together with the command, before
+//!   another node can become the owner.
+//! * This loop feeds the arbiter, so an owner whose `qctl` hangs stops itself.
+
+mod actions;
+mod command;
+mod start;
+
+pub(super) use start::block_signals;
+
+use super::Args;
+use super::event_text;
+use super::live_status::LiveStatus;
+use super::outcome::FinalState;
+use super::printer::Printer;
+use super::quorum_log::{Claim, LogAccess, LogLocation, OwnedLog};
+use super::record::{Record, What};
+use super::setup::Setup;
+use super::systemd::ServiceManager;
+use crate::common::Context;
+use crate::common::clock::{self, Moment, ms};
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::Output;
+use nix::sys::signal::{SigSet, Signal};
+use qlog::ClaimError;
+use quorum_arbiter::arbiter::internal::access_right;
+use quorum_arbiter::arbiter::{Arbiter, ArbiterEvent, Notice, Settings, make_thread_urgent, now};
+use quorum_arbiter::internal::presence::{PresenceFile, Program};
+use quorum_arbiter::keeper::{CommandUpdate, SupervisedCommand};
+use quorum_arbiter::log::{LogError, ParkError};
+use quorum_protocol::arbitration::{ClusterTag, Event, Mode};
+use quorum_protocol::tenancy::{Input, LogPlace, Plan, Tenancy};
+use quorum_protocol::{Instant, Machine as _};
+use scsi::reservation::Reservation;
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::time::Duration;
+
+/// Capacity of the inbox, far above any backlog that the loop builds up.
+const INBOX_MAX: usize = 256;
+
+/// Repeated signals within this window count as one, because `timeout` and shells signal both the
+/// process and its process group.
+const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(500);
+
+/// The signal sent to this process when another node has parked the disk for a hand-over.
+const HAND_OVER_SIGNAL: Signal = Signal::SIGUSR1;
+
+/// A message to the main loop.
+enum Message {
+    /// A notice from the arbiter.
+    Notice(Notice),
+    /// The arbiter has terminated.
+    ArbiterExited,
+    /// The process received a signal, usually a request to stop.
+    Signal(Signal),
+    /// A status report about the command.
+    Command(CommandUpdate),
+    /// The result of claiming the quorum log.
+    Log(Result<Claim, LogError>),
+    /// The result of mounting, with the file system type.
+    Mounted(io::Result<String>),
+    /// The result of unmounting.
+    Unmounted(io::Result<()>),
+    /// The result of detaching the file system after the disk was lost.
+    Detached(io::Result<()>),
+    /// The result of writing the hand-over mark to the log.
+    Parked(Result<(), ParkError>),
+    /// The command of `--then` has exited.
+    ThenExited(String),
+}
+
+struct Session<'a> {
+    args: &'a Args,
+    arbiter: Arbiter,
+    /// The state machine that decides what to do with the disk.
+    tenancy: Tenancy,
+    printer: Printer,
+    /// The current state, for metrics and the presence file.
+    status: &'a LiveStatus,
+    presence_file: Option<PresenceFile>,
+    manager: ServiceManager,
+    inbox_tx: SyncSender<Message>,
+    cluster: ClusterTag,
+    node: u8,
+    /// Time between TERM and KILL when the disk is lost.
+    loss_grace: Duration,
+    /// How long the timings allow for stopping.
+    stop_time: Duration,
+    /// Access to the quorum log, if one is configured.
+    log: Option<LogAccess>,
+    /// The log, once claimed.
+    claimed: Option<Arc<OwnedLog>>,
+    /// The result of the log claim that is currently being handled.
+    claim_result: Option<Result<Arc<OwnedLog>, LogError>>,
+    command: Option<SupervisedCommand>,
+    signalled_at: Option<Instant>,
+    history: History,
+}
+
+/// The facts that determine the exit code, in addition to those that `Tenancy` records.
+#[derive(Default)]
+struct History {
+    clean_rounds: u64,
+    /// The reservation holder when this node last read the disk's state, if the disk reports a
+    /// holder.
+    holder: Option<Reservation>,
+    /// The latest disk error since the disk's state was last read.
+    last_error: Option<String>,
+    watchdog: Option<String>,
+    /// The log or file system failure, if any.
+    failure: Option<Failure>,
+}
+
+impl History {
+    /// Records the latest reservation holder or disk error. If the wait for the disk expires, this
+    /// is reported as the reason.
+    fn record_wait_reason(&mut self, event: &Event) {
+        if let Event::Trouble { verb, why, .. } = event {
+            self.last_error = Some(format!("{verb}: {why}"));
+        } else if let Event::Found {
+            reservation: holder,
+            ..
+        }
+        | Event::Waiting { holder, .. }
+        | Event::Lost {
+            holder: holder @ Some(_),
+            ..
+        } = event
+        {
+            self.holder = *holder;
+            self.last_error = None;
+        }
+    }
+}
+
+/// Runs until the arbiter has terminated and all the command's processes have exited.
+pub(super) fn run(
+    args: &Args,
+    setup: Setup,
+    status: &Arc<LiveStatus>,
+    signals: SigSet,
+    context: &mut Context,
+) -> Result<Exit, Failure> {
+    let began = clock::now();
+    let (inbox_tx, incoming) = sync_channel(INBOX_MAX);
+    let Settings { config, .. } = &setup.settings;
+    let (cluster, node, times) = (config.cluster, config.node.0, config.times);
+    let tenancy = Tenancy::new(build_tenancy_plan(args, config.mode, times.stop_time));
+    let runtime_dir = setup.settings.runtime_dir.clone();
+    let lun = setup.log.as_ref().and_then(LogAccess::lun);
+    let reader = setup.log.as_ref().map(LogAccess::reader);
+    let arbiter = setup
+        .disk
+        .contend(lun, reader, setup.settings, Default::default())
+        .map_err(|error| start::failure_from_start_error(&error))?;
+    let quiet = Output::new(context.global.json, context.global.color);
+    let output = std::mem::replace(&mut context.output, quiet);
+    let shown = Arc::clone(status);
+    let mut session = Session {
+        args,
+        tenancy,
+        printer: Printer::start(output, began.monotonic_ns),
+        presence_file: PresenceFile::create(&runtime_dir, Program::Arbitrate, move || {
+            shown.presence()
+        }),
+        status,
+        manager: ServiceManager::from_env(),
+        cluster,
+        node,
+        loss_grace: setup.loss_grace,
+        stop_time: times.stop_time,
+        log: setup.log,
+        claimed: None,
+        claim_result: None,
+        command: None,
+        signalled_at: None,
+        history: History::default(),
+        inbox_tx,
+        arbiter,
+    };
+    session.print_at(began, setup.started);
+    for text in setup.remarks {
+        session.print(What::Remark { text });
+    }
+    if let Some(device) = &setup.device
+        && let Err(error) = session.arbiter.watch_for_resets(device)
+    {
+        let text = format!(
+            "cannot receive kernel events ({error}): if another node resets the disk, the disk is unprotected until the next reservation check, possibly without a warning"
+        );
+        session.print(What::Remark { text });
+    }
+    session.manager.set_status("contending for the disk");
+    session.spawn_inbox_forwarders(signals);
+    // This thread feeds the arbiter, so it needs the same priority as the arbiter's threads. Those
+    // threads already report if the priority is denied.
+    let _best_effort = make_thread_urgent();
+    session.main_loop(&incoming, times.self_stop / 4);
+    session.finish(context)
+}
+
+/// Builds the plan for `Tenancy` from the arguments.
+fn build_tenancy_plan(args: &Args, mode: Mode, stop_time: Duration) -> Plan {
+    let mut plan = Plan::new(stop_time);
+    plan.command = !args.command.is_empty();
+    plan.errand = args.then.is_some();
+    plan.mounts = args.mount.is_some();
+    plan.log = args.log.as_ref().map(|place| match place {
+        LogLocation::Disk => LogPlace::OnTheDisk,
+        LogLocation::Path(_) => LogPlace::Elsewhere,
+    });
+    plan.reads_marks = mode == Mode::Persistent;
+    plan.grace = args.grace;
+    plan.wait_until = args.wait.flatten().map(|span| now() + span);
+    plan
+}
+
+impl Session<'_> {
+    /// Starts two threads that forward arbiter notices and signals to the inbox.
+    fn spawn_inbox_forwarders(&self, signals: SigSet) {
+        let notices = self.arbiter.notices();
+        let incoming = self.inbox_tx.clone();
+        std::thread::spawn(move || {
+            while let Some(notice) = notices.next() {
+                if incoming.send(Message::Notice(notice)).is_err() {
+                    return;
+                }
+            }
+            let _loop_is_over = incoming.send(Message::ArbiterExited);
+        });
+        let incoming = self.inbox_tx.clone();
+        std::thread::spawn(move || {
+            while let Ok(signal) = signals.wait() {
+                if incoming.send(Message::Signal(signal)).is_err() {
+                    return;
+                }
+            }
+        });
+    }
+
+    fn main_loop(&mut self, incoming: &Receiver<Message>, feed_interval: Duration) {
+        while !self.tenancy.is_over() {
+            self.arbiter.feed();
+            let due = self.tenancy.next_deadline();
+            let left = due.map_or(feed_interval, |due| due.saturating_since(now()));
+            // The session holds a sender, so the channel cannot disconnect. The only possible error
+            // is a timeout.
+            if let Ok(incoming) = incoming.recv_timeout(left.min(feed_interval)) {
+                self.handle_message(incoming);
+            }
+            self.step(Input::Tick);
+        }
+    }
+
+    /// Passes `input` to `Tenancy` and executes the outputs.
+    fn step(&mut self, input: Input) {
+        let mut inputs = VecDeque::from([input]);
+        while let Some(input) = inputs.pop_front() {
+            self.tenancy.set_access_right(access_right(&self.arbiter));
+            self.tenancy.handle(now(), input);
+            let outputs: Vec<_> = self.tenancy.drain().collect();
+            for output in outputs {
+                inputs.extend(self.execute(output));
+            }
+        }
+    }
+
+    fn handle_message(&mut self, incoming: Message) {
+        match incoming {
+            Message::Notice(notice) => self.on_notice(&notice),
+            Message::ArbiterExited => self.step(Input::ArbiterOver),
+            Message::Signal(signal) => self.on_signal(signal),
+            Message::Command(fate) => self.on_command_report(fate),
+            Message::Log(result) => self.on_claim_result(result),
+            Message::Mounted(mounted) => self.on_mount_result(mounted),
+            Message::Unmounted(done) => self.step(Input::Unmounted {
+                error: done.err().map(|error| error.to_string()),
+            }),
+            Message::Detached(done) => {
+                self.print_unmounted(done.err().map(|error| error.to_string()));
+                self.step(Input::Detached);
+            }
+            Message::Parked(Err(ParkError::NotOwner)) => self.step(Input::NotMarked),
+            Message::Parked(sent) => {
+                // Another node may see the hand-over marker and take the disk before this node has
+                // read the mark back.
+                let arrived = self.log.as_ref().is_some_and(LogAccess::only_a_read_failed);
+                let error = sent.err().map(|error| error.to_string());
+                self.step(Input::Marked { error, arrived });
+            }
+            Message::ThenExited(text) => self.print(What::Remark { text }),
+        }
+    }
+
+    fn on_notice(&mut self, notice: &Notice) {
+        // Let `Tenancy` report that the arbiter stopped, because the meaning of a stop depends on
+        // what was sent to the disk earlier.
+        if let ArbiterEvent::Arbitration(Event::Stopped(why)) = &notice.what {
+            let (at, why) = (notice.at, why.clone());
+            return self.step(Input::Stopped { at, why });
+        }
+        self.print_at(
+            instant_to_moment(notice.at),
+            event_text::from_notice(notice, self.cluster),
+        );
+        match &notice.what {
+            ArbiterEvent::Arbitration(event) => self.on_arbitration_event(event),
+            ArbiterEvent::SelfStopTimer { .. } => self.step(Input::Fenced),
+            ArbiterEvent::WatchdogFailed { why, .. } => self.history.watchdog = Some(why.clone()),
+            ArbiterEvent::Serials(_)
+            | ArbiterEvent::Unprivileged { .. }
+            | ArbiterEvent::Stalled(_)
+            | ArbiterEvent::Slow { .. }
+            | ArbiterEvent::PathHung { .. }
+            | ArbiterEvent::PathBack { .. }
+            | ArbiterEvent::WatchdogArmed { .. }
+            | ArbiterEvent::WatchdogDisarmed
+            | ArbiterEvent::Missed(_) => {}
+        }
+    }
+
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "most events change nothing here"
+    )]
+    fn on_arbitration_event(&mut self, event: &Event) {
+        self.history.record_wait_reason(event);
+        match event {
+            Event::Held { .. } => {
+                self.history.clean_rounds += 1;
+                self.step(Input::Held);
+            }
+            Event::Retaken { .. } => self.step(Input::Retaken),
+            Event::Owner { .. } => self.step(Input::Owner),
+            Event::Defended { proved_at } => {
+                self.history.clean_rounds += 1;
+                self.manager.ping_watchdog();
+                let proved_at = *proved_at;
+                self.step(Input::Defended { proved_at });
+            }
+            Event::Lost { .. } => self.manager.set_status("another node holds the disk"),
+            _ => {}
+        }
+    }
+
+    fn on_claim_result(&mut self, result: Result<Claim, LogError>) {
+        let input = match &result {
+            Ok(claim) => {
+                self.print(What::LogClaimed {
+                    epoch: claim.log.epoch().0,
+                    checkpoint_lsn: claim.checkpoint.to_string(),
+                    records: claim.records,
+                    next_lsn: claim.next.to_string(),
+                    notes: claim.notes.clone(),
+                });
+                Input::LogClaimed
+            }
+            Err(error) => Input::LogFailed {
+                fenced: matches!(
+                    error,
+                    LogError::Fenced(_) | LogError::Claim(ClaimError::Fenced(_))
+                ),
+            },
+        };
+        self.claim_result = Some(result.map(|claim| claim.log));
+        self.step(input);
+        self.claim_result = None;
+    }
+
+    fn on_mount_result(&mut self, mounted: io::Result<String>) {
+        let what = self.describe_mount();
+        match mounted {
+            Ok(kind) => {
+                self.print(What::Mounted { what, kind });
+                self.step(Input::Mounted);
+            }
+            Err(error) => {
+                self.history.failure = Some(Failure::new(
+                    Exit::CannotOpen,
+                    format!("{what} could not be mounted: {error}"),
+                    "check that the directory exists, and inspect the device with `blkid`",
+                ));
+                self.step(Input::NotMounted);
+            }
+        }
+    }
+
+    fn on_signal(&mut self, signal: Signal) {
+        if signal == HAND_OVER_SIGNAL {
+            return self.arbiter.notify_handover();
+        }
+        let at = now();
+        let before = self.signalled_at.replace(at);
+        if before.is_some_and(|before| at < before + SIGNAL_DEBOUNCE) {
+            return;
+        }
+        self.print(What::Signal {
+            name: signal.as_str().to_owned(),
+        });
+        self.step(Input::AskedToStop);
+    }
+
+    fn print(&mut self, what: What) {
+        self.print_at(clock::now(), what);
+    }
+
+    fn print_at(&mut self, at: Moment, what: What) {
+        let record = Record::new(at, self.node, what);
+        let changed = self.status.update(&record, || self.arbiter.ownership());
+        if let (true, Some(note)) = (changed, &self.presence_file) {
+            note.refresh();
+        }
+        self.printer.print(record);
+    }
+
+    fn finish(mut self, context: &mut Context) -> Result<Exit, Failure> {
+        let tenancy = self.tenancy.term_history().clone();
+        let ending = FinalState {
+            disk: &self.args.disk,
+            stopped: tenancy.stopped.as_ref(),
+            held: tenancy.held,
+            had_command: !self.args.command.is_empty(),
+            status: tenancy.status,
+            wait_expired: tenancy.waited_out,
+            holder: self.history.holder.as_ref(),
+            last_error: self.history.last_error.as_deref(),
+            forced_exit: tenancy.left,
+            watchdog: self.history.watchdog.as_deref(),
+            not_started: tenancy.not_started,
+            log: self.history.failure.take(),
+        };
+        let verdict = ending.verdict();
+        let code = match &verdict {
+            Ok(exit) => exit.code(),
+            Err(failure) => failure.exit.code(),
+        };
+        let ended = What::Ended {
+            code,
+            owned_ms: ms(tenancy.owned),
+            clean_rounds: self.history.clean_rounds,
+        };
+        self.print(ended);
+        drop(self.presence_file.take());
+        match self.printer.finish() {
+            Some(output) => context.output = output,
+            // The consumer of stdout is stalled. Exit now, so that the consumer cannot delay the
+            // report that the disk was lost.
+            None => std::process::exit(i32::from(code)),
+        }
+        verdict
+    }
+}
+
+/// Converts a notice's timestamp, which may be in the past because notices are queued.
+fn instant_to_moment(at: Instant) -> Moment {
+    clock::from_boot_time(at.elapsed_since_zero())
+}

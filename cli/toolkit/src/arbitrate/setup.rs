@@ -1,0 +1,396 @@
+//! Turns the arguments into arbiter settings: opens the disk, chooses the protocol and resolves the
+//! names.
+
+use super::Args;
+use super::quorum_log::LogAccess;
+use super::record::What;
+use crate::common::Context;
+use crate::common::clock::ms;
+use crate::common::exit::{Exit, Failure};
+pub(crate) use crate::common::named::ProfileArg;
+use crate::common::words::quoted;
+use quorum_arbiter::arbiter::{Settings, WatchdogOptions};
+use quorum_arbiter::internal::setup::{
+    self, ExpectedDisk, Guards, LocalUse, OPEN_TIMEOUT, ReadyDisk, SetupError,
+};
+use quorum_protocol::arbitration::{Config, Mode, NodeNumber, Policy};
+use quorum_protocol::times::{Demand, Times};
+use scsi::disk::{AccessMethod, Disk, Options, Purpose};
+use scsi::internal::hash::fnv1a64;
+use scsi::reservation::{Answer, Capabilities, Reply, Support, Verb};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Advice for a file system that is still active.
+pub(super) const STILL_IN_USE_HINT: &str = "stop the processes using the file system, or unmount it in their namespace \
+     (`nsenter -t PID -m umount DIR`)";
+
+/// Everything needed to start an arbitration.
+pub(super) struct Setup {
+    /// The open disk.
+    pub(super) disk: ReadyDisk,
+    /// The arbiter's settings.
+    pub(super) settings: Settings,
+    /// The quorum log.
+    pub(super) log: Option<LogAccess>,
+    /// The first event.
+    pub(super) started: What,
+    /// Notes to show the user at the start.
+    pub(super) remarks: Vec<String>,
+    /// SCSI-2 only: the device's name in the kernel's reset messages.
+    pub(super) device: Option<String>,
+    /// Time between TERM and KILL when the disk is lost, capped by the timings' stop time.
+    pub(super) loss_grace: Duration,
+}
+
+/// Opens the disk and resolves the settings that the arguments omit. Does not modify the disk.
+pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
+    refuse_real_watchdog(args)?;
+    // Check the log first, because opening an emulated disk may create it. Files under --mount are
+    // visible only once this node holds the disk.
+    if let (Some(place), None) = (&args.log, &args.mount) {
+        place.ensure_exists()?;
+    }
+    let to_mount = args.mount.as_ref().map(|mount| mount.source());
+    let mut checked = guards(to_mount).open(|purpose| open(args, context, purpose), refusal)?;
+    let (mode, why) = choose_mode(args, checked.disk())?;
+    if mode == Mode::Spc2 {
+        remove_dead_paths(checked.disk());
+    }
+    let times = resolve_timings(args, mode)?;
+    let (mut ready, warnings) = checked.drain().map_err(refusal)?;
+    let disk = ready.disk();
+    let mut remarks = std::mem::take(&mut disk.remarks);
+    remarks.extend(warnings);
+    if disk.identity.wwid.is_none() {
+        let name = setup::unique_name(disk);
+        remarks.push(format!(
+            "the disk has no world-wide name; identifying it as {name}, so other paths to it \
+             will not be detected"
+        ));
+    }
+    let node = match args.node {
+        Some(node) => NodeNumber(node),
+        None => {
+            let (node, of) = default_node_number(disk);
+            remarks.push(format!(
+                "this is node {}, derived from {of}; use --node to override",
+                node.0
+            ));
+            node
+        }
+    };
+    let log = args
+        .log
+        .as_ref()
+        .map(|place| LogAccess::new(place, disk, &args.cluster, node.0, times))
+        .transpose()?;
+    if let (Some(place), Some(log)) = (&args.log, &log)
+        // With --mount, skip this check. Files on that file system are readable only once this node
+        // holds the disk.
+        && args.mount.is_none()
+    {
+        log.validate(place, &args.disk)?;
+    }
+    let count = u16::try_from(disk.paths.len()).map_err(|_| too_many_paths_error(disk))?;
+    let mut config = Config::new(mode, &args.cluster, node, times);
+    config.paths = count;
+    config.policy = policy(args);
+    let host = simulated_host_dir(args);
+    let mut settings = setup::settings(disk, config, host.as_deref()).map_err(refusal)?;
+    settings.watchdog = args.watchdog.as_ref().map(|path| WatchdogOptions {
+        path: path.clone(),
+        accept_no_way_out: args.watchdog_nowayout_ok,
+    });
+    Ok(Setup {
+        started: start_event(args, disk, &settings, mode, &why),
+        settings,
+        log,
+        remarks,
+        device: disk
+            .identity
+            .address
+            .filter(|_| mode == Mode::Spc2)
+            .map(|address| address.to_string()),
+        loss_grace: args.grace.min(times.stop_time / 2),
+        disk: ready,
+    })
+}
+
+const fn guards(to_mount: Option<&Path>) -> Guards<'_> {
+    Guards {
+        expected: ExpectedDisk::Any,
+        local_use: LocalUse::Refused { to_mount },
+    }
+}
+
+fn open(args: &Args, context: &Context, purpose: Purpose) -> Result<Disk, Failure> {
+    let options = Options {
+        bound: OPEN_TIMEOUT,
+        purpose,
+        ..Options::default()
+    };
+    crate::disk::opening::open(&args.disk, &context.global, &options)
+}
+
+/// Adds the exit code and the next step to a guard's refusal.
+fn refusal(error: SetupError) -> Failure {
+    let message = error.to_string();
+    match error {
+        SetupError::OtherDisk(_) => Failure::new(
+            Exit::Unsafe,
+            message,
+            "qctl disk list   (the disks of this host)",
+        ),
+        SetupError::InUse(_) => Failure::new(
+            Exit::Unsafe,
+            message,
+            "free the disk first (umount, swapoff, vgchange -an, mdadm --stop) and prevent its \
+             use at boot; let CMD mount it once this node is the owner",
+        ),
+        SetupError::HiddenMount(_) => Failure::new(Exit::Unsafe, message, STILL_IN_USE_HINT),
+        SetupError::OpenHangs(_) | SetupError::FlushHangs(_) => Failure::new(
+            Exit::TimedOut,
+            message,
+            "check the kernel log; repair or remove the path, then try again",
+        ),
+        SetupError::Attached(devices) => {
+            let next = format!(
+                "arbitrate over the block device ({}), or detach that device (iscsiadm --logout); \
+                 if these are really two different disks, give them different world-wide names on \
+                 their targets",
+                devices[0]
+            );
+            Failure::new(Exit::Unsafe, message, next)
+        }
+        SetupError::NotSimulated => {
+            Failure::usage(message, "omit the option and unset the variable")
+        }
+    }
+}
+
+/// Returns the profile's timings, or derives timings from `--takeover`. Derived timings depend only
+/// on the requested takeover time, so that all nodes compute the same values.
+fn resolve_timings(args: &Args, mode: Mode) -> Result<Times, Failure> {
+    match args.takeover {
+        None => Ok(args.profile.0.times(mode)),
+        Some(takeover) => crate::disk::times::solve(&Demand::for_takeover(mode, takeover)),
+    }
+}
+
+fn policy(args: &Args) -> Policy {
+    Policy {
+        wait: args.wait.is_some(),
+        no_preempt: args.no_preempt,
+        no_abort: args.no_abort,
+        accept_no_aptpl: args.accept_no_aptpl,
+        evict_foreign: args.evict_foreign,
+        others_are_down: false,
+        has_log: args.log.is_some(),
+    }
+}
+
+/// Chooses the protocol, and returns it with the reason for the choice.
+fn choose_mode(args: &Args, disk: &mut Disk) -> Result<(Mode, String), Failure> {
+    match args.mode {
+        ModeArg::Pr => return Ok((Mode::Persistent, "as requested".to_owned())),
+        ModeArg::Scsi2 => return Ok((Mode::Spc2, "as requested".to_owned())),
+        ModeArg::Auto => {}
+    }
+    let can = query_capabilities(disk);
+    match (can.persistent, can.spc2) {
+        (Support::Yes, _) => Ok((Mode::Persistent, "supported by the disk".to_owned())),
+        (Support::Unknown, Support::No | Support::Unknown) => Ok((
+            Mode::Persistent,
+            "the safer choice, as the disk does not report what it supports".to_owned(),
+        )),
+        (Support::No | Support::Unknown, Support::Yes) => Ok((
+            Mode::Spc2,
+            "the disk does not support persistent reservations".to_owned(),
+        )),
+        (Support::No, Support::Unknown) => Ok((
+            Mode::Spc2,
+            "the disk does not support persistent reservations; SCSI-2 support is unknown"
+                .to_owned(),
+        )),
+        (Support::No, Support::No) => Err(Failure::new(
+            Exit::Unsupported,
+            format!(
+                "{} supports neither persistent nor SCSI-2 reservations",
+                disk.name
+            ),
+            format!(
+                "qctl disk check {}   (shows its capabilities)",
+                quoted(&disk.name)
+            ),
+        )),
+    }
+}
+
+/// Returns the disk's capabilities from the first path that responds. If no path responds, returns
+/// the cached capabilities.
+fn query_capabilities(disk: &mut Disk) -> Capabilities {
+    for path in &mut disk.paths {
+        let exchange = path
+            .reservations
+            .perform(&Verb::ReadCapabilities, OPEN_TIMEOUT);
+        if let Answer::Done(Reply::Capabilities(can)) = exchange.answer {
+            return can;
+        }
+    }
+    disk.paths[0].reservations.capabilities()
+}
+
+/// Removes paths that do not work. A SCSI-2 reservation belongs to one path, and the user should
+/// not have to choose between a working path and a dead one.
+fn remove_dead_paths(disk: &mut Disk) {
+    // Paths that failed when the disk was opened come last.
+    let mut is_first = true;
+    disk.paths.retain_mut(|path| {
+        let mut is_dead = || {
+            let exchange = path
+                .reservations
+                .perform(&Verb::ReadCapabilities, OPEN_TIMEOUT);
+            matches!(
+                exchange.answer,
+                Answer::NotSent(_) | Answer::OutcomeUnknown(_)
+            )
+        };
+        std::mem::take(&mut is_first) || !is_dead()
+    });
+}
+
+fn simulated_host_dir(args: &Args) -> Option<PathBuf> {
+    args.host_files
+        .clone()
+        .or_else(quorum_arbiter::host::host_files)
+}
+
+/// Keeps a simulated host from resetting the real one. It may name only `/dev/null`, which behaves
+/// like a watchdog that cannot be armed.
+fn refuse_real_watchdog(args: &Args) -> Result<(), Failure> {
+    let may_be_real = args
+        .watchdog
+        .as_ref()
+        .is_some_and(|path| path.as_os_str() != "/dev/null");
+    if may_be_real && simulated_host_dir(args).is_some() {
+        return Err(Failure::usage(
+            "--watchdog cannot be used with --host-files or QCTL_HOST_FILES, because a simulated \
+             host must not reset the real one",
+            "omit --watchdog",
+        ));
+    }
+    Ok(())
+}
+
+/// Derives a default node number that is stable across restarts and unlikely to collide.
+fn default_node_number(disk: &Disk) -> (NodeNumber, &'static str) {
+    let machine = std::fs::read_to_string("/etc/machine-id").unwrap_or_default();
+    let machine = match machine.trim() {
+        "" => nix::unistd::gethostname()
+            .map(|name| name.to_string_lossy().into_owned())
+            .unwrap_or_default(),
+        id => id.to_owned(),
+    };
+    let emulated = disk
+        .paths
+        .iter()
+        .find(|path| path.way == AccessMethod::Emulated);
+    // Each nexus of an emulated disk counts as a separate machine.
+    let (seed, of) = match emulated {
+        Some(path) => (format!("{machine} {}", path.name), "its nexus name"),
+        None => (machine, "this machine's id"),
+    };
+    let number = u8::try_from(fnv1a64(seed.as_bytes()) % 255).unwrap_or(0);
+    (NodeNumber(number + 1), of)
+}
+
+fn start_event(args: &Args, disk: &Disk, settings: &Settings, mode: Mode, why: &str) -> What {
+    let times: Times = settings.config.times;
+    What::Started {
+        disk: disk.name.clone(),
+        wwid: settings.wwid.clone(),
+        mode: mode.name().to_owned(),
+        why: why.to_owned(),
+        cluster: args.cluster.clone(),
+        profile: args
+            .takeover
+            .is_none()
+            .then(|| args.profile.0.name().to_owned()),
+        takeover_ms: args.takeover.map(ms),
+        paths: settings.config.paths,
+        defend_interval_ms: ms(times.defend_interval),
+        challenge_wait_ms: ms(times.challenge_wait),
+        self_stop_ms: ms(times.self_stop),
+        stop_time_ms: ms(times.stop_time),
+    }
+}
+
+fn too_many_paths_error(disk: &Disk) -> Failure {
+    Failure::new(
+        Exit::Unsupported,
+        format!("{} has more paths than an arbiter can use", disk.name),
+        "specify a single path to the disk",
+    )
+}
+
+/// The reservation protocol.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub(crate) enum ModeArg {
+    /// Persistent reservations (SCSI-3, NVMe)
+    Pr,
+    /// SCSI-2 RESERVE and LUN reset
+    Scsi2,
+    /// Persistent reservations if the disk supports them
+    Auto,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use scsi::disk::{Usage, UsageKind};
+
+    fn disk(name: &str) -> (PathBuf, Disk) {
+        let directory = std::env::temp_dir().join(format!("qctl-{name}-{}", std::process::id()));
+        std::fs::create_dir_all(&directory).unwrap();
+        let url = format!("emu:{}?nexus=a", directory.join("q").display());
+        let disk = scsi::disk::open(&url, &Options::default()).unwrap();
+        (directory, disk)
+    }
+
+    #[test]
+    fn disk_in_use_by_this_host_is_refused_with_107() {
+        let (directory, mut disk) = disk("arbitrate-in-use");
+        assert!(guards(None).check(&disk).is_ok());
+        let mounted = UsageKind::Mounted {
+            at: "/srv".to_owned(),
+            file_system: "ext4".to_owned(),
+        };
+        let held = UsageKind::HeldBy {
+            holder: "/dev/dm-3".to_owned(),
+            what: "lvm vg-lv".to_owned(),
+        };
+        for kind in [mounted, held, UsageKind::Swap, UsageKind::Root] {
+            let usage = Usage {
+                node: "/dev/sdb1".to_owned(),
+                kind,
+            };
+            disk.usages = vec![usage.clone()];
+            let failure = refusal(guards(None).check(&disk).unwrap_err());
+            assert_eq!(failure.exit, Exit::Unsafe);
+            assert!(failure.message.contains(&usage.to_string()));
+        }
+        std::fs::remove_dir_all(directory).unwrap();
+    }
+
+    #[test]
+    fn attached_disk_is_refused_with_107_naming_its_devices() {
+        let (directory, mut disk) = disk("arbitrate-attached");
+        assert!(guards(None).check(&disk).is_ok());
+        disk.attached = vec!["/dev/sdb".to_owned(), "/dev/sdc".to_owned()];
+        let failure = refusal(guards(None).check(&disk).unwrap_err());
+        assert_eq!(failure.exit, Exit::Unsafe);
+        assert!(failure.message.contains("/dev/sdb, /dev/sdc"));
+        std::fs::remove_dir_all(directory).unwrap();
+    }
+}

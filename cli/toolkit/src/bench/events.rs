@@ -1,0 +1,284 @@
+//! The events that a benchmark prints: its start, each run, and the complete outcome.
+
+use super::conditions::Conditions;
+use super::peer::Figure;
+use super::series::{Series, Summary, format_value};
+use crate::common::clock::{self, Moment};
+use crate::common::output::{
+    DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE,
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::io::{self, Write};
+
+/// The JSON schema name of all benchmark events.
+const SCHEMA: &str = "bench";
+
+const BENCHMARKS: [&str; 4] = ["disk", "arbitration", "failover", "cluster"];
+
+/// One line of `qctl --json bench`. The last line has all results, and is the input of
+/// `qctl bench report`.
+#[derive(Serialize, JsonSchema)]
+#[serde(tag = "event", rename_all = "kebab-case")]
+pub(crate) enum Document<'a> {
+    /// A benchmark has started.
+    Began {
+        #[serde(flatten)]
+        at: Moment,
+        #[serde(flatten)]
+        started: &'a BenchStarted<'a>,
+    },
+    /// A run has finished.
+    Run {
+        #[serde(flatten)]
+        at: Moment,
+        #[serde(flatten)]
+        run: &'a Run<'a>,
+    },
+    /// All measurements and safety checks.
+    Outcome {
+        #[serde(flatten)]
+        at: Moment,
+        #[schemars(extend("enum" = BENCHMARKS))]
+        bench: &'a str,
+        conditions: &'a Conditions,
+        series: Vec<SummarizedSeries<'a>>,
+        checks: &'a [Check],
+        peers: &'a [Figure],
+        remarks: &'a [String],
+    },
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct SummarizedSeries<'a> {
+    #[serde(flatten)]
+    series: &'a Series,
+    summary: Option<Summary>,
+}
+
+/// The event for the start of a benchmark.
+#[derive(Serialize, JsonSchema)]
+pub struct BenchStarted<'a> {
+    /// The benchmark's name.
+    #[schemars(extend("enum" = BENCHMARKS))]
+    pub bench: &'static str,
+    /// The conditions at the start.
+    pub conditions: &'a Conditions,
+}
+
+impl Report for BenchStarted<'_> {
+    fn schema(&self) -> &'static str {
+        SCHEMA
+    }
+
+    fn json(&self) -> Value {
+        let document = Document::Began {
+            at: clock::now(),
+            started: self,
+        };
+        json!(document)
+    }
+
+    fn text(&self, page: &mut dyn Write) -> io::Result<()> {
+        writeln!(
+            page,
+            "{HEADING_STYLE}{}{HEADING_STYLE:#} on {}",
+            self.bench,
+            self.conditions.describe()
+        )
+    }
+}
+
+/// The event for a completed run.
+#[derive(Serialize, JsonSchema)]
+pub struct Run<'a> {
+    /// The measured operation.
+    pub name: &'a str,
+    /// The run's number, starting at 1.
+    #[schemars(range(min = 1))]
+    pub run: usize,
+    /// Total number of runs.
+    #[schemars(range(min = 1))]
+    pub of: usize,
+    /// The measured value.
+    pub value: f64,
+    /// The unit of `value`.
+    pub unit: &'static str,
+    /// The worst timer delay during the run, on this host or that of `--with`.
+    #[schemars(range(min = 0))]
+    pub lateness_ms: f64,
+    /// Whether `lateness_ms` is too high to count as normal for this host.
+    pub late: bool,
+}
+
+impl Report for Run<'_> {
+    fn schema(&self) -> &'static str {
+        SCHEMA
+    }
+
+    fn json(&self) -> Value {
+        let document = Document::Run {
+            at: clock::now(),
+            run: self,
+        };
+        json!(document)
+    }
+
+    fn text(&self, page: &mut dyn Write) -> io::Result<()> {
+        let late = if self.late {
+            format!(
+                "  {WARNING_STYLE}late: timers {:.1} ms{WARNING_STYLE:#}",
+                self.lateness_ms
+            )
+        } else {
+            String::new()
+        };
+        writeln!(
+            page,
+            "{DETAIL_STYLE}{:>5}/{:<5}{DETAIL_STYLE:#} {:<24} {:>9.1} {}{late}",
+            self.run, self.of, self.name, self.value, self.unit
+        )
+    }
+}
+
+/// A property that must hold in every run.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Check {
+    /// A description of the property.
+    pub(super) name: String,
+    /// Number of runs in which the property held.
+    pub(super) passed: usize,
+    /// Number of runs that violated the property.
+    pub(super) failed: usize,
+    /// A description of the first violation.
+    pub(super) seen: Option<String>,
+}
+
+impl Check {
+    /// Creates a check with no results.
+    pub fn new(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            passed: 0,
+            failed: 0,
+            seen: None,
+        }
+    }
+
+    /// Records the result of one run.
+    pub fn record_run(&mut self, held: Result<(), String>) {
+        match held {
+            Ok(()) => self.passed += 1,
+            Err(seen) => {
+                self.failed += 1;
+                self.seen.get_or_insert(seen);
+            }
+        }
+    }
+}
+
+/// The complete result of a benchmark.
+#[derive(Clone, PartialEq, Debug, Deserialize)]
+pub struct Outcome {
+    /// The benchmark's name.
+    pub bench: String,
+    /// The conditions under which the benchmark ran.
+    pub conditions: Conditions,
+    /// The measurements.
+    pub series: Vec<Series>,
+    /// The safety checks.
+    pub checks: Vec<Check>,
+    /// Measurements of other systems.
+    pub peers: Vec<Figure>,
+    /// Notes on what was omitted and why.
+    pub remarks: Vec<String>,
+}
+
+impl Outcome {
+    /// Returns whether every check passed in every run.
+    pub(super) fn passed(&self) -> bool {
+        self.checks.iter().all(|check| check.failed == 0)
+    }
+}
+
+impl Report for Outcome {
+    fn schema(&self) -> &'static str {
+        SCHEMA
+    }
+
+    fn json(&self) -> Value {
+        let series = self.series.iter().map(|series| SummarizedSeries {
+            series,
+            summary: series.summary(),
+        });
+        let document = Document::Outcome {
+            at: clock::now(),
+            bench: &self.bench,
+            conditions: &self.conditions,
+            series: series.collect(),
+            checks: &self.checks,
+            peers: &self.peers,
+            remarks: &self.remarks,
+        };
+        json!(document)
+    }
+
+    fn text(&self, page: &mut dyn Write) -> io::Result<()> {
+        writeln!(
+            page,
+            "\n{HEADING_STYLE}{:<44} {:>7} {:>5} {:>10} {:>10} {:>10} {:>10} {:>10}{HEADING_STYLE:#}",
+            "", "n", "late", "min", "p50", "p99", "p99.9", "max"
+        )?;
+        for series in &self.series {
+            let name = format!("{} ({})", series.name, series.unit);
+            match series.summary() {
+                Some(summary) => write_summary_row(page, &name, &summary)?,
+                None => writeln!(page, "{name:<44} {:>7}", 0)?,
+            }
+        }
+        for check in &self.checks {
+            let (mark, style) = if check.failed == 0 {
+                ("ok", HEALTHY_STYLE)
+            } else {
+                ("FAILED", ERROR_STYLE)
+            };
+            let (name, passed, failed) = (&check.name, check.passed, check.failed);
+            write!(
+                page,
+                "{style}{mark:<6}{style:#} {name}: {passed} passed, {failed} failed"
+            )?;
+            match &check.seen {
+                Some(seen) => writeln!(page, " ({seen})")?,
+                None => writeln!(page)?,
+            }
+        }
+        for peer in &self.peers {
+            writeln!(page, "peer   {}", peer.describe())?;
+        }
+        for remark in &self.remarks {
+            writeln!(page, "note   {remark}")?;
+        }
+        let [before, ..] = self.conditions.load_start;
+        let [after, ..] = self.conditions.load_end;
+        writeln!(
+            page,
+            "{DETAIL_STYLE}load {before:.2} at the start, {after:.2} at the end{DETAIL_STYLE:#}"
+        )
+    }
+}
+
+fn write_summary_row(page: &mut dyn Write, name: &str, summary: &Summary) -> io::Result<()> {
+    let maybe = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), format_value);
+    writeln!(
+        page,
+        "{name:<44} {:>7} {:>5} {:>10} {HEADING_STYLE}{:>10}{HEADING_STYLE:#} {:>10} {:>10} {:>10}",
+        summary.n,
+        summary.late,
+        format_value(summary.min),
+        format_value(summary.p50),
+        maybe(summary.p99),
+        maybe(summary.p999),
+        format_value(summary.max)
+    )
+}

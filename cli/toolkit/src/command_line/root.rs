@@ -1,0 +1,87 @@
+//! The top-level commands of `qctl`.
+
+use crate::common::exit::{Exit, Failure};
+use crate::common::output::Output;
+use crate::common::{Context, Global, Run};
+use crate::variant::Variant;
+use crate::{arbitrate, bench, demo, disk, log, pacemaker, schema, sim, target, version};
+use clap::{CommandFactory, Parser, Subcommand};
+
+/// Run a failover cluster, and arbitrate and inspect its quorum disks.
+#[derive(Parser)]
+#[command(name = "qctl", version, about, long_about = None, max_term_width = 100)]
+#[command(propagate_version = true, after_help = super::ROOT_EXAMPLES)]
+pub struct Cli<V: Variant> {
+    #[command(flatten)]
+    global: Global,
+    #[command(subcommand)]
+    command: Command<V>,
+}
+
+#[derive(Subcommand)]
+enum Command<V: Variant> {
+    /// Watch a failover on an emulated disk; needs no hardware and no root
+    Demo(demo::Args<V::DemoCluster>),
+    /// Inspect a shared disk, reserve it, reset it
+    Disk(disk::Args),
+    /// Create, inspect, verify and salvage the recovery log of a quorum disk
+    Log(log::Args),
+    /// Take ownership of a disk, and run a command while this host owns it
+    Arbitrate(Box<arbitrate::Args>),
+    #[command(flatten)]
+    More(V::Commands),
+    /// Import a Pacemaker configuration; fence and resource agents for Pacemaker
+    Pacemaker(pacemaker::Args<V::PacemakerImport>),
+    /// Measure a disk, arbitration on it, and failover
+    Bench(bench::Args<V::BenchCluster>),
+    /// Serve an emulated shared disk over iSCSI
+    Target(target::Args),
+    /// Simulate arbitration with injected faults, and calculate its timeouts
+    Sim(Box<sim::Args<V::SimArbitration, V::SimCluster, V::SimGrowth>>),
+    /// Print the version, the commit and the protocol level
+    Version(version::Args),
+    /// Print a JSON schema of this program's output
+    Schema(schema::Args),
+    /// Print completions for a shell
+    Completions(super::CompletionsArgs),
+    /// Print the manual page, or write one for each command into a directory
+    Man(super::ManArgs),
+}
+
+impl<V: Variant> Cli<V> {
+    /// Returns the context that the global options describe.
+    pub fn context(&self) -> Context {
+        Context {
+            output: Output::new(self.global.json, self.global.color),
+            global: self.global.clone(),
+        }
+    }
+
+    /// Returns the command, if it is one of those that the variant adds at the top level.
+    pub const fn added_command(&self) -> Option<&V::Commands> {
+        if let Command::More(command) = &self.command {
+            Some(command)
+        } else {
+            None
+        }
+    }
+
+    /// Runs the command.
+    pub fn run(self, context: &mut Context) -> Result<Exit, Failure> {
+        match self.command {
+            Command::Demo(args) => args.run(context),
+            Command::Disk(args) => args.run(V::held_by_service, context),
+            Command::Log(args) => args.run(context),
+            Command::Arbitrate(args) => args.run(context),
+            Command::More(command) => command.run(context),
+            Command::Pacemaker(args) => args.run(context),
+            Command::Bench(args) => args.run(context),
+            Command::Target(args) => args.run(context),
+            Command::Sim(args) => args.run(context),
+            Command::Version(args) => args.run(context),
+            Command::Schema(args) => args.run::<V::Schemas>(context),
+            Command::Completions(args) => args.run(&Self::command(), context),
+            Command::Man(args) => args.run(Self::command(), context),
+        }
+    }
+}

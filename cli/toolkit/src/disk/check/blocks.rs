@@ -1,0 +1,185 @@
+//! Reads and writes blocks over the nexus under test.
+
+use super::block_device;
+use super::io_outcome::IoOutcome;
+use crate::disk::session::{PathAttention, Session};
+use quorum_arbiter::block::content;
+use scsi::device::Data;
+use scsi::reservation::Verb;
+use scsi::wire::cdb::{Access, BlockRange, Command};
+use scsi::wire::status::Status;
+use std::ops::Range;
+
+/// Maximum size of one read, small enough for every adapter.
+const TRANSFER_BYTES_MAX: usize = 64 * 1024;
+
+/// The first and the last bytes of a disk, up to [`content::WINDOW_BYTES`] of each.
+pub(super) struct DiskEnds {
+    pub(super) head: Vec<u8>,
+    tail: Vec<u8>,
+    disk_bytes: u64,
+}
+
+impl DiskEnds {
+    /// Reads both ends of the disk.
+    pub(super) fn read(
+        session: &mut Session,
+        attentions: &mut Vec<PathAttention>,
+    ) -> Result<Self, IoOutcome> {
+        let block_bytes = block_bytes(session)?;
+        let count = session.disk.identity.block_count.unwrap_or(0);
+        let window = u64::try_from(content::WINDOW_BYTES.div_ceil(block_bytes)).unwrap_or(0);
+        Ok(Self {
+            head: read_range(session, 0..window.min(count), attentions)?,
+            tail: read_range(session, count.saturating_sub(window)..count, attentions)?,
+            disk_bytes: count.saturating_mul(u64::try_from(block_bytes).unwrap_or(0)),
+        })
+    }
+
+    /// Returns the kinds of content recognised in these bytes.
+    pub(super) fn recognised_content(&self) -> Vec<&'static str> {
+        content::describe_content(&self.head, &self.tail, self.disk_bytes)
+    }
+}
+
+fn read_range(
+    session: &mut Session,
+    range: Range<u64>,
+    attentions: &mut Vec<PathAttention>,
+) -> Result<Vec<u8>, IoOutcome> {
+    let at_once = u64::try_from(TRANSFER_BYTES_MAX / block_bytes(session)?).unwrap_or(1);
+    let mut bytes = Vec::new();
+    let mut lba = range.start;
+    while lba < range.end {
+        let blocks = u32::try_from((range.end - lba).min(at_once)).unwrap_or(1);
+        bytes.append(&mut read(session, 0, lba, blocks, attentions)?);
+        lba += u64::from(blocks);
+    }
+    Ok(bytes)
+}
+
+/// Reads whole blocks.
+pub(super) fn read(
+    session: &mut Session,
+    path: usize,
+    lba: u64,
+    blocks: u32,
+    attentions: &mut Vec<PathAttention>,
+) -> Result<Vec<u8>, IoOutcome> {
+    drain_path_attentions(session, path, attentions);
+    let block_bytes = block_bytes(session)?;
+    let wanted = usize::try_from(blocks)
+        .ok()
+        .and_then(|blocks| blocks.checked_mul(block_bytes))
+        .filter(|bytes| *bytes <= TRANSFER_BYTES_MAX)
+        .ok_or_else(|| {
+            IoOutcome::Failed("the read exceeds the maximum transfer size".to_owned())
+        })?;
+    if let Some(node) = fallback_block_device(session, path) {
+        let timeout = session.timeout();
+        return block_device::read(&node, offset(lba, block_bytes), wanted, timeout);
+    }
+    let mut buffer = vec![0; wanted];
+    let command = Command::Read {
+        range: BlockRange::new(lba, blocks),
+        access: Access::default(),
+    };
+    let outcome = execute(session, path, &command, Data::In(&mut buffer), wanted);
+    match outcome {
+        IoOutcome::Done => Ok(buffer),
+        IoOutcome::Refused | IoOutcome::Failed(_) => Err(outcome),
+    }
+}
+
+/// Writes whole blocks. They may be in the disk's cache until [`flush`].
+pub(super) fn write(
+    session: &mut Session,
+    path: usize,
+    lba: u64,
+    bytes: &[u8],
+    attentions: &mut Vec<PathAttention>,
+) -> IoOutcome {
+    drain_path_attentions(session, path, attentions);
+    let block_bytes = match block_bytes(session) {
+        Ok(block_bytes) => block_bytes,
+        Err(outcome) => return outcome,
+    };
+    if let Some(node) = fallback_block_device(session, path) {
+        let timeout = session.timeout();
+        return block_device::write(&node, offset(lba, block_bytes), bytes, timeout);
+    }
+    let Ok(blocks) = u32::try_from(bytes.len() / block_bytes) else {
+        return IoOutcome::Failed("the write exceeds the maximum transfer size".to_owned());
+    };
+    let range = BlockRange::new(lba, blocks);
+    let access = Access::default();
+    let command = Command::Write { range, access };
+    execute(session, path, &command, Data::Out(bytes), bytes.len())
+}
+
+/// Flushes the disk's write cache.
+pub(super) fn flush(session: &mut Session, path: usize) -> IoOutcome {
+    if fallback_block_device(session, path).is_some() {
+        // The kernel already flushed after the write.
+        return IoOutcome::Done;
+    }
+    // Flush the whole disk, as the log does, because some targets reject a partial range.
+    let command = Command::SynchronizeCache {
+        range: BlockRange::new(0, 0),
+        immediate: false,
+    };
+    execute(session, path, &command, Data::None, 0)
+}
+
+/// Returns the block device to use if the path does not support SCSI passthrough.
+fn fallback_block_device(session: &Session, path: usize) -> Option<String> {
+    (!session.speaks_scsi()).then(|| session.disk.paths[path].name.clone())
+}
+
+fn offset(lba: u64, block_bytes: usize) -> u64 {
+    // Never saturates: the block exists on the disk, and no disk has 2^64 bytes.
+    lba.saturating_mul(u64::try_from(block_bytes).unwrap_or(u64::MAX))
+}
+
+fn block_bytes(session: &Session) -> Result<usize, IoOutcome> {
+    let reported = session.disk.identity.block_bytes;
+    reported
+        .and_then(|bytes| usize::try_from(bytes).ok())
+        .filter(|bytes| *bytes > 0 && *bytes <= TRANSFER_BYTES_MAX)
+        .ok_or_else(|| IoOutcome::Failed("the block size is unknown".to_owned()))
+}
+
+fn execute(
+    session: &mut Session,
+    path: usize,
+    command: &Command,
+    data: Data<'_>,
+    wanted: usize,
+) -> IoOutcome {
+    let timeout = session.timeout();
+    let Some(device) = &mut session.disk.paths[path].device else {
+        return IoOutcome::Failed("this transport does not support block I/O".to_owned());
+    };
+    match device.execute(&command.cdb(), data, timeout) {
+        Ok(done) if done.status == Status::RESERVATION_CONFLICT => IoOutcome::Refused,
+        Ok(done) if done.status == Status::GOOD && done.transferred == wanted => IoOutcome::Done,
+        Ok(done) => {
+            let sense = done
+                .sense
+                .map_or_else(String::new, |sense| format!(", {sense}"));
+            IoOutcome::Failed(format!(
+                "{} returned {}{sense}, {} of {wanted} bytes",
+                command.name(),
+                done.status,
+                done.transferred
+            ))
+        }
+        Err(error) => IoOutcome::Failed(error.to_string()),
+    }
+}
+
+/// Drains and records pending unit attentions, which would otherwise make the next command fail.
+fn drain_path_attentions(session: &mut Session, path: usize, attentions: &mut Vec<PathAttention>) {
+    let exchange = session.perform(path, &Verb::TestUnitReady);
+    session.collect_attentions(path, &exchange, attentions);
+}

@@ -1,0 +1,254 @@
+//! Measures the latency of reading the disk's state and of this host's timers. Determines which
+//! timing profiles can work with those latencies.
+
+use crate::common::clock;
+use crate::common::exit::Failure;
+use crate::common::schema::{ModeName, ProfileName};
+use crate::common::timer_probe::TimerProbe;
+use crate::disk::session::Session;
+use quorum_protocol::arbitration::Mode;
+use quorum_protocol::times::{Profile, Times};
+use schemars::JsonSchema;
+use scsi::reservation::Verb;
+use serde::Serialize;
+use std::time::Duration;
+
+/// Number of samples, enough for the 99th percentile to differ from the maximum.
+const SAMPLES: usize = 200;
+
+/// Time limit for sampling, so that a slow disk gets fewer samples instead of taking minutes.
+const SAMPLING_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Minimum time to observe the timers. Sampling a fast disk takes only milliseconds, which is too
+/// short to reveal timer delays.
+const PROBE_TIME_MIN: Duration = Duration::from_millis(500);
+
+/// Round-trip times for reading the disk's state, as the owner does in each reservation check.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Latency {
+    /// The round-trip times, in ascending order.
+    samples: Vec<Duration>,
+    /// This host's worst timer delay during the measurement.
+    lateness: Duration,
+}
+
+/// Whether a timing profile is valid at the measured latency.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct ProfileFit {
+    profile: Profile,
+    mode: Mode,
+    /// The timing inequality with the least slack. `slack_us` gives the amount of slack.
+    tightest: &'static str,
+    slack_us: i64,
+}
+
+/// Round-trip times of a state read.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct LatencySummary {
+    samples: usize,
+    median_us: u64,
+    p99_us: u64,
+    max_us: u64,
+    /// This host's worst timer delay during the measurement.
+    timer_lateness_us: u64,
+}
+
+/// Whether a timing profile is valid at the measured latency.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct FitSummary {
+    #[schemars(with = "ProfileName")]
+    profile: &'static str,
+    #[schemars(with = "ModeName")]
+    mode: &'static str,
+    carries: bool,
+    /// The timing inequality with the least slack.
+    tightest: &'static str,
+    slack_us: i64,
+}
+
+impl Latency {
+    /// Measures one command over the first path.
+    pub(super) fn measure(session: &mut Session, verb: &Verb) -> Result<Self, Failure> {
+        let probe = TimerProbe::start_realtime();
+        let begin = clock::since_boot();
+        let mut samples = Vec::with_capacity(SAMPLES);
+        while samples.len() < SAMPLES
+            && clock::since_boot().saturating_sub(begin) < SAMPLING_TIME_MAX
+        {
+            let sent = clock::since_boot();
+            let exchange = session.perform(0, verb);
+            let took = clock::since_boot().saturating_sub(sent);
+            if let Some(failure) = Failure::from_answer(verb, &exchange.answer, session.name()) {
+                return Err(failure);
+            }
+            samples.push(took);
+        }
+        samples.sort_unstable();
+        let watched = clock::since_boot().saturating_sub(begin);
+        std::thread::sleep(PROBE_TIME_MIN.saturating_sub(watched));
+        Ok(Self {
+            samples,
+            lateness: probe.take_worst_delay(),
+        })
+    }
+
+    /// Returns the nearest-rank percentile.
+    fn percentile(&self, hundredths: usize) -> Duration {
+        let rank = (self.samples.len() * hundredths).div_ceil(100).max(1);
+        self.samples.get(rank - 1).copied().unwrap_or_default()
+    }
+
+    fn worst(&self) -> Duration {
+        self.percentile(100)
+    }
+
+    /// Evaluates each profile's timing constraints. Uses the worst measured round trip and timer
+    /// delay instead of the values that the profile assumes.
+    pub(super) fn evaluate_profiles(&self, modes: &[Mode]) -> Vec<ProfileFit> {
+        let mut list = Vec::new();
+        for &mode in modes {
+            for profile in Profile::ALL {
+                let times = Times {
+                    round_trip: self.worst(),
+                    lateness: self.lateness,
+                    ..profile.times(mode)
+                };
+                let tightest = times
+                    .check(mode)
+                    .into_iter()
+                    .min_by_key(|inequality| (inequality.holds(), inequality.slack_us()));
+                list.extend(tightest.map(|inequality| ProfileFit {
+                    profile,
+                    mode,
+                    tightest: inequality.name,
+                    slack_us: if inequality.holds() {
+                        inequality.slack_us()
+                    } else {
+                        inequality.slack_us().min(-1)
+                    },
+                }));
+            }
+        }
+        list
+    }
+
+    pub(super) fn summary(&self) -> LatencySummary {
+        let micros = |span: Duration| u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
+        LatencySummary {
+            samples: self.samples.len(),
+            median_us: micros(self.percentile(50)),
+            p99_us: micros(self.percentile(99)),
+            max_us: micros(self.worst()),
+            timer_lateness_us: micros(self.lateness),
+        }
+    }
+
+    /// Summarises the latencies in one line.
+    pub(super) fn describe(&self) -> String {
+        format!(
+            "median {}, 99% within {}, worst of {}: {}; this host's timers were up to {} late",
+            format_duration(self.percentile(50)),
+            format_duration(self.percentile(99)),
+            self.samples.len(),
+            format_duration(self.worst()),
+            format_duration(self.lateness)
+        )
+    }
+}
+
+impl ProfileFit {
+    /// Returns whether all inequalities hold.
+    pub(super) const fn holds(&self) -> bool {
+        self.slack_us >= 0
+    }
+
+    pub(super) fn summary(&self) -> FitSummary {
+        FitSummary {
+            profile: self.profile.name(),
+            mode: self.mode.name(),
+            carries: self.holds(),
+            tightest: self.tightest,
+            slack_us: self.slack_us,
+        }
+    }
+
+    /// Describes the result in one line.
+    pub(super) fn describe(&self) -> String {
+        let (profile, mode) = (self.profile.name(), self.mode.name());
+        if self.holds() {
+            let room = format_duration(Duration::from_micros(self.slack_us.unsigned_abs()));
+            format!(
+                "{profile} ({mode}): yes, with {room} to spare in timing constraint {}",
+                self.tightest
+            )
+        } else {
+            let over = format_duration(Duration::from_micros(self.slack_us.unsigned_abs()));
+            format!(
+                "{profile} ({mode}): no, timing constraint {} is missed by {over}",
+                self.tightest
+            )
+        }
+    }
+}
+
+fn format_duration(span: Duration) -> String {
+    if span < Duration::from_millis(10) {
+        format!("{} us", span.as_micros())
+    } else {
+        format!("{} ms", span.as_millis())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn latency(millis: &[u64]) -> Latency {
+        Latency {
+            samples: millis.iter().copied().map(Duration::from_millis).collect(),
+            lateness: Duration::ZERO,
+        }
+    }
+
+    #[test]
+    fn percentiles_are_samples() {
+        let many = latency(&(1..=200).collect::<Vec<_>>());
+        assert_eq!(many.percentile(50), Duration::from_millis(100));
+        assert_eq!(many.percentile(99), Duration::from_millis(198));
+        assert_eq!(many.worst(), Duration::from_millis(200));
+        assert_eq!(latency(&[]).worst(), Duration::ZERO);
+    }
+
+    #[test]
+    fn slow_disk_supports_only_slow_profiles() {
+        let supported = |millis| -> Vec<&str> {
+            latency(&[millis])
+                .evaluate_profiles(&[Mode::Persistent])
+                .iter()
+                .filter(|fit| fit.holds())
+                .map(|fit| fit.profile.name())
+                .collect()
+        };
+        assert_eq!(supported(1), ["classic", "default", "fast"]);
+        assert_eq!(supported(20), ["classic", "default"]);
+        assert_eq!(supported(60), ["classic"]);
+        assert_eq!(supported(2000), [""; 0]);
+    }
+
+    #[test]
+    fn host_with_late_timers_supports_only_slow_profiles() {
+        let supported = |lateness| {
+            let host = Latency {
+                lateness: Duration::from_millis(lateness),
+                ..latency(&[1])
+            };
+            let fit = host.evaluate_profiles(&[Mode::Persistent]);
+            let fit = fit.iter().filter(|fit| fit.holds());
+            fit.map(|fit| fit.profile.name()).collect::<Vec<_>>()
+        };
+        assert_eq!(supported(1), ["classic", "default", "fast"]);
+        assert_eq!(supported(50), ["classic", "default"]);
+        assert_eq!(supported(400), ["classic"]);
+        assert_eq!(supported(5000), [""; 0]);
+    }
+}

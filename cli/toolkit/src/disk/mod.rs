@@ -1,0 +1,115 @@
+//! `qctl disk`: operator commands that inspect or change a shared disk.
+//!
+//! * [`opening`], [`session`]: opens a disk by name, applies timeouts and reports attentions.
+//! * [`nexus_lock`]: serialises the use of this host's single iSCSI nexus for changes.
+//! * [`condition`], [`diff`], [`view`], [`json`]: a disk's state and its changes, as text and JSON.
+//! * [`recorded`]: information from a log on the disk.
+//! * [`guard`], [`plan`], [`change`]: safety guards, confirmation, and executing a change.
+//! * [`aptpl`], [`temporary_key`]: the APTPL bit of a REGISTER; keys that last for one command.
+//! * [`admission`]: the test that a new quorum disk must pass.
+//! * [`parallel`]: runs a job on many disks at once.
+//!
+//! Every other file or directory in this module implements one subcommand.
+
+pub mod admission;
+pub(crate) mod aptpl;
+pub(crate) mod audit;
+pub(crate) mod capabilities;
+mod capacity;
+pub mod change;
+pub(crate) mod check;
+pub mod condition;
+pub(crate) mod diff;
+pub(crate) mod guard;
+pub(crate) mod hand_over;
+pub(crate) mod held;
+pub(crate) mod json;
+pub(crate) mod list;
+mod nexus_lock;
+pub mod opening;
+mod parallel;
+pub mod plan;
+pub(crate) mod pr;
+mod recorded;
+mod reset;
+mod scsi2;
+pub mod session;
+pub(crate) mod show;
+pub(crate) mod superblock;
+pub(crate) mod temporary_key;
+pub(crate) mod times;
+pub(crate) mod view;
+pub(crate) mod watch;
+
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+
+/// `qctl disk`.
+#[derive(clap::Args, Debug)]
+#[command(after_help = "\
+Specify a disk by its device path: /dev/sdX, /dev/sgN, /dev/disk/by-id/...,
+/dev/mapper/NAME or /dev/nvmeXnY. To try the commands without a real disk, use
+an emulated one: emu:FILE?nexus=NAME.
+
+Examples:
+  qctl disk list                              list this host's disks
+  qctl disk show 'emu:/tmp/quorum?nexus=a'    show the keys and the reservation
+  qctl disk pr register 'emu:/tmp/quorum?nexus=a' --key 0xa
+  qctl disk watch /dev/sdb                    watch for changes")]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(clap::Subcommand, Debug)]
+enum Verb {
+    /// List this host's disks, and what this process may do with them
+    List(list::Args),
+    /// Show a disk's identity, registrations and reservation
+    Show(show::Args),
+    /// Check whether a disk is suitable as a quorum disk (read-only by default)
+    Check(check::Args),
+    /// The second side of `check --with`, which ssh starts
+    #[command(hide = true)]
+    CheckAgent,
+    /// Print changes to a disk's reservations as they happen
+    Watch(watch::Args),
+    /// List the disks that this machine holds, and the nodes that wait for them
+    Held(held::Args),
+    /// Hand a disk that this machine holds to another node
+    HandOver(hand_over::Args),
+    /// Persistent reservations (SCSI-3, NVMe)
+    Pr(pr::Args),
+    /// SCSI-2 reservations
+    Scsi2(scsi2::Args),
+    /// Short for `scsi2 reserve`
+    Reserve(scsi2::ReserveArgs),
+    /// Short for `scsi2 release`
+    Release(scsi2::ReleaseArgs),
+    /// Reset the logical unit, target, bus or host adapter (dangerous)
+    Reset(reset::Args),
+}
+
+impl Args {
+    /// Runs the subcommand.
+    pub(crate) fn run(
+        self,
+        ask_service: held::AskService,
+        context: &mut Context,
+    ) -> Result<Exit, Failure> {
+        match self.verb {
+            Verb::List(args) => args.run(context),
+            Verb::Show(args) => args.run(context),
+            Verb::Check(args) => args.run(context),
+            Verb::CheckAgent => check::serve(context),
+            Verb::Watch(args) => args.run(context),
+            Verb::Held(args) => args.run(ask_service, context),
+            Verb::HandOver(args) => args.run(context),
+            Verb::Pr(args) => args.run(context),
+            Verb::Scsi2(args) => args.run(context),
+            Verb::Reserve(args) => args.run(context),
+            Verb::Release(args) => args.run(context),
+            Verb::Reset(args) => args.run(context),
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! `qctl log`: the recovery log and checkpoint store of a quorum disk, in a file or on a block
+//! device.
+//!
+//! | file | contents |
+//! |---|---|
+//! | [`location`] | opens a log for reading without disturbing its owner |
+//! | [`unit`](mod@unit) | a log on a disk opened in user space (`iscsi://…`, `emu:…`) |
+//! | [`destination`] | checks and confirmation before a destination is overwritten |
+//! | [`failure`] | maps log errors to a message, a next step and an exit code |
+//! | [`view`] | formats an inspection as text |
+//! | [`json`], [`structures`] | the parts of the JSON documents |
+//! | [`progress`] | the progress bar |
+//! | the rest | one file for each subcommand |
+//!
+//! Only `create` and `salvage` write, and only to the new log that they create. No `qctl log`
+//! command claims an epoch on a log that may have an owner.
+
+pub(crate) mod checkpoint;
+pub(crate) mod create;
+pub mod destination;
+pub(crate) mod dump;
+pub mod failure;
+pub(crate) mod json;
+mod location;
+pub mod progress;
+pub(crate) mod salvage;
+pub(crate) mod show;
+mod structures;
+mod unit;
+pub(crate) mod verify;
+pub(crate) mod view;
+
+pub(crate) use failure::READ_AGAIN_HINT;
+
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+
+/// `qctl log`.
+#[derive(clap::Args, Debug)]
+#[command(after_help = "\
+A log is stored in a fixed-size file on any file system, on a block device (a
+partition, a whole LUN, a mapped device), or on a logical unit accessed from
+user space (iscsi://..., emu:...). Read-only commands need only read access and
+do not disturb the owner. If the owner is writing, they may show an incomplete
+update; in that case, run the command again.
+
+Exit codes: 3 the log is damaged, 36 verify found damage, 105 no log found,
+9 created by a newer version, 107 create or salvage refused to overwrite data.
+
+Examples:
+  qctl log create /var/lib/quorum.log --size 64MiB --cluster alpha
+  qctl log show /var/lib/quorum.log
+  qctl log dump /var/lib/quorum.log --from 1200 --to 1300
+  qctl log verify /dev/disk/by-id/wwn-0x5000c500a1b2c3d4-part1
+  qctl log salvage damaged.log rescued.log")]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(clap::Subcommand, Debug)]
+enum Verb {
+    /// Create a log, in a new file or on a device
+    Create(create::Args),
+    /// Show a log's layout, owner, epoch and records, and the health of every copy
+    Show(show::Args),
+    /// Print a log's contents, record by record
+    Dump(dump::Args),
+    /// Read the whole log, and give a verdict for each part
+    Verify(verify::Args),
+    /// List the checkpoints and objects of a log, or extract one
+    Checkpoint(checkpoint::Args),
+    /// Copy the intact parts of a damaged log to a new one
+    Salvage(salvage::Args),
+}
+
+impl Args {
+    /// Runs the subcommand.
+    pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
+        match self.verb {
+            Verb::Create(args) => args.run(context),
+            Verb::Show(args) => args.run(context),
+            Verb::Dump(args) => args.run(context),
+            Verb::Verify(args) => args.run(context),
+            Verb::Checkpoint(args) => args.run(context),
+            Verb::Salvage(args) => args.run(context),
+        }
+    }
+}
