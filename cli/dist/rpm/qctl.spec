@@ -4,22 +4,30 @@
 %global _build_id_links none
 %global _binary_payload w6.zstdio
 
-Name:     qctl
+Name:     %{qctl_name}
 Version:  %{qctl_version}
 Release:  1%{?dist}
-Summary:  Failover cluster and toolkit for quorum disks
 License:  MIT OR Apache-2.0
+%if "%{name}" == "qctl"
+Summary:  Failover cluster and toolkit for quorum disks
+Provides: qctl-toolkit = %{version}-%{release}
+Obsoletes: qctl-toolkit <= %{version}
 Requires(preun): coreutils
 Suggests: curl
+%else
+Summary:  Toolkit for quorum disks
+Conflicts: qctl
+%endif
 
 %description
-Arbitrates, inspects and fences shared disks by SCSI and NVMe reservations,
-keeps a crash-safe log on them, and runs services on a group of machines, each
-on one machine at a time.
+Arbitrates, inspects and fences shared disks by SCSI and NVMe reservations, and
+keeps a crash-safe log on them. The package qctl also runs services on a group
+of machines, each on one machine at a time.
 
 %install
 cp -a %{_sourcedir}/root/. %{buildroot}
 
+%if "%{name}" == "qctl"
 %post
 # RPM passes the number of versions that will be installed. Translate it to dpkg's arguments.
 if [ "$1" -gt 1 ]; then set -- configure earlier; else set -- configure ""; fi
@@ -32,6 +40,13 @@ if [ "$1" -eq 0 ]; then set -- remove; else set -- upgrade; fi
 %postun
 if [ "$1" -eq 0 ]; then set -- remove; else set -- upgrade; fi
 %include %{_sourcedir}/postrm
+%else
+%post
+%include %{_sourcedir}/reload-units
+
+%postun
+%include %{_sourcedir}/reload-units
+%endif
 
 %files
 %dir /etc/qctl
@@ -42,7 +57,9 @@ if [ "$1" -eq 0 ]; then set -- remove; else set -- upgrade; fi
 /usr/share/bash-completion/completions/qctl
 /usr/share/fish/vendor_completions.d/qctl.fish
 /usr/share/zsh/site-functions/_qctl
+%if "%{name}" == "qctl"
 /usr/share/qctl
-%doc /usr/share/doc/qctl
+%endif
+%doc /usr/share/doc/%{name}
 %doc /usr/share/man/man1/*
-%license /usr/share/licenses/qctl
+%license /usr/share/licenses/%{name}
