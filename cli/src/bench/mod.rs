@@ -16,7 +16,6 @@ mod nodes;
 use clap::ValueEnum;
 use echo::Client;
 use nodes::Nodes;
-use qctl_toolkit::arbitrate::setup::ProfileArg;
 use qctl_toolkit::bench::conditions::{Conditions, Rules};
 use qctl_toolkit::bench::events::{BenchStarted, Check, Outcome, Run};
 use qctl_toolkit::bench::series::Series;
@@ -25,8 +24,9 @@ use qctl_toolkit::bench::{cycle_offset_of_run, finish, report};
 use qctl_toolkit::common::clock::ms;
 use qctl_toolkit::common::exit::{self, Exit, Failure};
 use qctl_toolkit::common::interrupt::Interrupts;
+use qctl_toolkit::common::named::ProfileArg;
 use qctl_toolkit::common::timer_probe::TimerProbe;
-use qctl_toolkit::common::{Context, Run};
+use qctl_toolkit::common::{self, Context};
 use qctl_toolkit::contest::served::{EMULATED_DISK_NOTE, ServedTarget};
 use qctl_toolkit::contest::temp_dir::TempDir;
 use qctl_toolkit::disk::plan::Consent;
@@ -115,7 +115,7 @@ impl Cause {
     }
 }
 
-impl Run for Args {
+impl common::Run for Args {
     /// Runs the benchmark.
     fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let given = self.disks.first().map(String::as_str);

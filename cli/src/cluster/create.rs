@@ -12,9 +12,9 @@ use crate::node::local_seat::{
 use crate::node::service;
 use crate::status::quorum_disks::{display_name, write_warning};
 use crate::witness;
-use qctl_toolkit::arbitrate::setup::ProfileArg;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::named::ProfileArg;
 use qctl_toolkit::common::output::{HEALTHY_STYLE, Report};
 use qctl_toolkit::common::words::quoted;
 use qctl_toolkit::disk::admission::Requirements;

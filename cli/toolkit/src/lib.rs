@@ -29,7 +29,7 @@
     reason = "on many items, a doc comment becomes help text or part of a schema"
 )]
 
-pub mod arbitrate;
+mod arbitrate;
 pub mod bench;
 pub mod command_line;
 pub mod common;

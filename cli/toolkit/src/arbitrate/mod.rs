@@ -21,7 +21,7 @@ mod printer;
 mod quorum_log;
 pub(crate) mod record;
 mod session;
-pub mod setup;
+pub(crate) mod setup;
 mod standby_thread;
 mod systemd;
 pub(crate) mod timeline;

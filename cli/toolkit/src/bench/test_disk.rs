@@ -90,7 +90,7 @@ impl TestDisk {
     }
 
     /// Runs the admission test on this host, after which contenders may use the disk.
-    pub fn admit(&mut self, options: &ContenderOptions) -> Result<(), Failure> {
+    pub(super) fn admit(&mut self, options: &ContenderOptions) -> Result<(), Failure> {
         let session = self.inspect(self.name())?;
         options
             .requirements()

@@ -6,9 +6,9 @@ use time::format_description::well_known::Rfc3339;
 
 /// A timestamp in two forms: RFC 3339 for display, and monotonic nanoseconds for arithmetic.
 #[derive(Clone, Debug, serde::Serialize, schemars::JsonSchema)]
-pub(crate) struct Moment {
+pub struct Moment {
     /// Wall clock, UTC, RFC 3339.
-    pub(crate) time: String,
+    pub time: String,
     /// `CLOCK_BOOTTIME`, which never steps and includes time spent suspended.
     pub(crate) monotonic_ns: u64,
 }

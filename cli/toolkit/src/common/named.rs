@@ -13,7 +13,7 @@ use std::ffi::OsStr;
 
 /// Parses an argument with `read`, and lists `names` in help and completions.
 #[derive(Clone, Copy)]
-pub(crate) struct NamedValueParser<T> {
+pub struct NamedValueParser<T> {
     read: fn(&str) -> Result<T, String>,
     names: fn() -> Vec<PossibleValue>,
 }
@@ -68,7 +68,7 @@ pub(crate) fn behaviour_parser<T>(read: fn(&str) -> Result<T, String>) -> NamedV
 
 /// A timing profile, given by name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct ProfileArg(pub(crate) Profile);
+pub struct ProfileArg(pub Profile);
 
 impl ValueParserFactory for ProfileArg {
     type Parser = NamedValueParser<Self>;

@@ -66,7 +66,7 @@ pub fn subcommand_path(command: &ArgMatches) -> (Vec<&str>, &ArgMatches) {
 
 /// Returns the failure for `--ssh` with the subcommand `words`, which needs more than a service.
 pub fn cannot_forward(destination: &str, words: &[&str]) -> Failure {
-    let typed = std::env::args_os().skip(1);
+    let typed = env::args_os().skip(1);
     let typed = typed.map(|word| word.to_string_lossy().into_owned());
     Failure::usage(
         format!(

@@ -25,9 +25,9 @@ pub struct Requirements {
 #[derive(Debug)]
 pub struct Admitted {
     /// The disk's world-wide name, or its ordinary name if it has none.
-    pub(crate) wwid: String,
+    pub wwid: String,
     /// Whether it passed only because of `--accept-no-aptpl`.
-    pub(crate) lacks_aptpl: bool,
+    pub lacks_aptpl: bool,
 }
 
 impl Requirements {

@@ -163,7 +163,7 @@ impl Plan {
 impl Consent {
     /// Returns `true` if the change may proceed, or `false` after printing the plan of a dry run.
     /// Fails if the change is refused.
-    pub(crate) fn confirm(
+    pub fn confirm(
         &self,
         session: &Session,
         context: &mut Context,

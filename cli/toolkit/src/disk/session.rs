@@ -21,7 +21,7 @@ use std::time::Duration;
 
 /// The disk argument, and the timeout for each command.
 #[derive(clap::Args, Clone, Debug)]
-pub(crate) struct DiskArg {
+pub struct DiskArg {
     /// The disk: /dev/sdX, /dev/sgN, /dev/disk/by-id/..., /dev/mapper/..., /dev/nvmeXnY, or
     /// emu:FILE?nexus=NAME
     #[arg(value_name = "DISK")]
@@ -97,9 +97,9 @@ pub struct Session {
 
 /// The persistent-reservation state, and how it was read.
 #[derive(Clone, Debug)]
-pub(crate) struct Reading {
+pub struct Reading {
     /// The state that the disk reported.
-    pub(crate) state: PersistentState,
+    pub state: PersistentState,
     /// For each registration, in the disk's order, whether it belongs to a path of this host.
     pub(crate) own: Vec<Attribution>,
     /// The names of this host's paths, for [`Attribution::Path`].

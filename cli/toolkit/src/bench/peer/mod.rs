@@ -30,7 +30,7 @@ pub(super) enum Peer {
 
 /// A measurement of another system.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct Figure {
+pub struct Figure {
     /// The system, and how it was set up.
     pub(super) system: String,
     /// The measured interval:
