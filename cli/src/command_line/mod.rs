@@ -30,6 +30,8 @@ impl Variant for Full {
     type SimGrowth = sim::growth::Args;
     type Schemas = schema::ClusterSchemas;
 
+    const ABOUT: &str = env!("CARGO_PKG_DESCRIPTION");
+
     fn held_by_service(socket: &Path, _: &mut Output) -> Option<Presence> {
         client::held::held_by_service(socket)
     }

@@ -26,6 +26,8 @@ pub trait Variant {
     /// The schemas of these commands.
     type Schemas: MoreSchemas;
 
+    /// What the program does, in one line.
+    const ABOUT: &str;
     /// The text before the list of commands in `qctl --help`.
     const HELP_NOTE: &str = "";
 

@@ -7,9 +7,9 @@ use crate::variant::Variant;
 use crate::{arbitrate, bench, demo, disk, log, pacemaker, schema, sim, target, version};
 use clap::{CommandFactory, Parser, Subcommand};
 
-/// Run a failover cluster, and arbitrate and inspect its quorum disks.
+/// The parsed command line.
 #[derive(Parser)]
-#[command(name = "qctl", version, about, long_about = None, max_term_width = 100)]
+#[command(name = "qctl", version, about = V::ABOUT, long_about = None, max_term_width = 100)]
 #[command(propagate_version = true, after_help = super::ROOT_EXAMPLES)]
 pub struct Cli<V: Variant> {
     #[command(flatten)]

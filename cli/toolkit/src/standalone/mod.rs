@@ -28,6 +28,7 @@ impl Variant for Toolkit {
     type SimGrowth = Absent;
     type Schemas = Absent;
 
+    const ABOUT: &str = "Arbitrate and inspect shared disks";
     const HELP_NOTE: &str =
         "\nThis is only the toolkit. `qctl cluster` says how to get the cluster commands.\n";
 
