@@ -1,5 +1,5 @@
-//! Helpers for this project's drivers, most of which keep a process working on a host that is short
-//! of memory, descriptors or threads. Not part of the supported API.
+//! Helpers for this project's drivers and commands. Many keep a process working on a host that is
+//! short of memory, descriptors or threads. Not part of the supported API.
 
 pub mod admission;
 pub mod children;

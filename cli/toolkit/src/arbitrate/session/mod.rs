@@ -1,7 +1,7 @@
 //! The arbitration driver: receives events from the arbiter, signals and the command, and feeds the
 //! arbiter.
 //!
-//! The [`Tenancy`](quorum_protocol::tenancy) state machine decides what to do and in which order. This
+//! The [`Tenancy`](quorum_protocol::tenancy) machine decides what to do and in which order. This
 //! module passes it the events and executes its outputs.
 //!
 //! | file | contents |
