@@ -85,15 +85,20 @@ pub(crate) fn current_situation(units: &Units, nexus: usize) -> Situation {
 pub(crate) struct CoverageMatrix {
     actions: Vec<Action>,
     seen: BTreeMap<(Action, Situation), u32>,
+    /// Cached, because an unoptimised search in every round would take minutes in an emulator.
+    least_covered: (u32, Vec<(Action, Situation)>),
 }
 
 impl CoverageMatrix {
     /// Creates an empty matrix for these actions.
-    pub(crate) const fn new(actions: Vec<Action>) -> Self {
-        Self {
+    pub(crate) fn new(actions: Vec<Action>) -> Self {
+        let mut matrix = Self {
             actions,
             seen: BTreeMap::new(),
-        }
+            least_covered: (0, Vec::new()),
+        };
+        matrix.least_covered = matrix.find_least_covered();
+        matrix
     }
 
     /// Returns the actions, one per row.
@@ -102,7 +107,15 @@ impl CoverageMatrix {
     }
 
     pub(crate) fn increment(&mut self, action: Action, situation: Situation) {
-        *self.seen.entry((action, situation)).or_default() += 1;
+        let count = self.seen.entry((action, situation)).or_default();
+        let (least, cells) = &mut self.least_covered;
+        if count == least {
+            cells.retain(|cell| *cell != (action, situation));
+        }
+        *count += 1;
+        if cells.is_empty() {
+            self.least_covered = self.find_least_covered();
+        }
     }
 
     pub(crate) fn count_of(&self, action: Action, situation: Situation) -> u32 {
@@ -111,7 +124,11 @@ impl CoverageMatrix {
 
     /// Returns the lowest count in the coverage matrix, and all (action, situation) pairs with that
     /// count. The next step aims to cover one of these pairs.
-    pub(crate) fn least_covered(&self) -> (u32, Vec<(Action, Situation)>) {
+    pub(crate) const fn least_covered(&self) -> &(u32, Vec<(Action, Situation)>) {
+        &self.least_covered
+    }
+
+    fn find_least_covered(&self) -> (u32, Vec<(Action, Situation)>) {
         let mut least = u32::MAX;
         let mut cells = Vec::new();
         for &action in &self.actions {

@@ -182,7 +182,7 @@ pub(crate) fn pick_coverage_goal(
     random: &mut Random,
 ) -> (Action, Situation, usize) {
     let (_, cells) = matrix.least_covered();
-    let &(action, situation) = random.choose(&cells);
+    let &(action, situation) = random.choose(cells);
     (action, situation, random.below(NEXUS_COUNT))
 }
 
