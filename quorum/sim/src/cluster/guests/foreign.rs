@@ -22,7 +22,7 @@ impl World {
         );
         let notices = runs.then_some(notice).into_iter().collect();
         self.with_node(number, |node, now| {
-            node.set_obstacles(now, BTreeMap::new(), notices)
+            node.set_obstacles(now, BTreeMap::new(), notices);
         });
         let found = ((GROUP.to_owned(), GUEST.to_owned()), Process::default());
         let found = runs.then_some(found).into_iter().collect();
