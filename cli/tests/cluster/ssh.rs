@@ -5,8 +5,10 @@ use serde_json::Value;
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::net::{TcpListener, TcpStream};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+
+const SSHD: &str = "/usr/sbin/sshd";
 
 /// An sshd with its own keys. The client configuration maps every host name to it.
 pub(crate) struct Sshd {
@@ -46,7 +48,7 @@ impl Sshd {
         fs::write(directory.join("known"), format!("node {host_key}")).unwrap();
         fs::write(directory.join("server"), server).unwrap();
         fs::write(directory.join("client"), client).unwrap();
-        let mut sshd = Command::new("/usr/sbin/sshd");
+        let mut sshd = Command::new(SSHD);
         sshd.args(["-D", "-e", "-f"]).arg(directory.join("server"));
         let sshd = Self {
             process: sshd
@@ -90,6 +92,9 @@ fn run(mut command: Command) -> (i32, Value) {
 
 #[test]
 fn commands_reach_a_node_through_ssh_and_ssh_ends_with_them() {
+    if !Path::new(SSHD).exists() {
+        return test_support::skip("needs the package openssh-server");
+    }
     let world = World::cluster(&["a"]);
     let sshd = Sshd::start(&world);
     let (code, set) = run(sshd.qctl(&world, "a", &["config", "set", "apps/x=1"]));
