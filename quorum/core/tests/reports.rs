@@ -227,7 +227,13 @@ fn older_nodes_cannot_mistake_a_services_words_for_a_fact() {
     ] {
         let quoted = sent(text);
         assert_eq!(quoted, format!("\"{text}\""));
-        assert_eq!(sent(&quoted), quoted, "an owner forwards it unchanged");
+        for text in [text.to_owned(), quoted] {
+            let mut report = NodeReport::new(Incarnation(1), 1);
+            report
+                .groups
+                .insert("web".into(), online_with("main", Remark::Text(text)));
+            assert_eq!(NodeReport::from(&NodeState::from(&report)), report);
+        }
     }
 }
 

@@ -19,36 +19,51 @@ pub(crate) fn from_worker(group: &str, spec: &Spec, state: &State, text: &str) -
 
 /// Interprets the text in a released report, which does not say who wrote it.
 pub(super) fn from_report(group: &str, state: Option<&State>, text: &str) -> Remark {
-    let fact = verdict(group, state, text).or_else(|| check_or_job(text));
-    fact.unwrap_or_else(|| Remark::Text(text.to_owned()))
+    let after = |prefix| text.strip_prefix(prefix).map(unquote);
+    verdict(group, state, text)
+        .or_else(|| after(WAITING_PREFIX).map(Remark::CheckAwaited))
+        .or_else(|| after(FAILING_PREFIX).map(Remark::CheckFailing))
+        .or_else(|| job(text))
+        .unwrap_or_else(|| Remark::Text(unquote(text)))
 }
 
 /// Returns the text for a released report or status document. A message that their readers would
 /// mistake for a fact is put in quotation marks.
 #[must_use]
 pub fn released_text(remark: &Remark) -> String {
-    // Version 0.1.4 recognises a running job by the end of any text.
-    let ends_like_job = |text: &str| text.ends_with(JOB_RUNNING);
     match remark {
-        Remark::Text(text) if ends_like_job(text) || check_or_job(text).is_some() => {
-            format!("\"{text}\"")
-        }
-        Remark::CheckAwaited(why) if ends_like_job(why) => format!("{WAITING_PREFIX}\"{why}\""),
-        Remark::CheckFailing(why) if ends_like_job(why) => format!("{FAILING_PREFIX}\"{why}\""),
-        Remark::Text(_)
-        | Remark::CheckAwaited(_)
-        | Remark::CheckFailing(_)
-        | Remark::Job(_)
-        | Remark::Verdict(_) => remark.to_string(),
+        Remark::Text(text) => quote(text),
+        Remark::CheckAwaited(why) => Remark::CheckAwaited(quote(why)).to_string(),
+        Remark::CheckFailing(why) => Remark::CheckFailing(quote(why)).to_string(),
+        Remark::Job(_) | Remark::Verdict(_) => remark.to_string(),
     }
 }
 
-fn check_or_job(text: &str) -> Option<Remark> {
-    let after = |prefix| text.strip_prefix(prefix).map(str::to_owned);
-    after(WAITING_PREFIX)
-        .map(Remark::CheckAwaited)
-        .or_else(|| after(FAILING_PREFIX).map(Remark::CheckFailing))
-        .or_else(|| job(text))
+/// Ignores quotation marks that the text has already, so that [`unquote`] can undo [`quote`].
+fn reads_like_a_fact(text: &str) -> bool {
+    let text = text.trim_matches('"');
+    let prefixes = [
+        WAITING_PREFIX,
+        FAILING_PREFIX,
+        RUN_FAILED_PREFIX,
+        NO_RUN_PREFIX,
+    ];
+    text.ends_with(JOB_RUNNING) || prefixes.iter().any(|prefix| text.starts_with(prefix))
+}
+
+fn quote(text: &str) -> String {
+    let mark = if reads_like_a_fact(text) { "\"" } else { "" };
+    format!("{mark}{text}{mark}")
+}
+
+fn unquote(text: &str) -> String {
+    let inner = text
+        .strip_prefix('"')
+        .and_then(|rest| rest.strip_suffix('"'));
+    inner
+        .filter(|inner| reads_like_a_fact(inner))
+        .unwrap_or(text)
+        .to_owned()
 }
 
 fn job(text: &str) -> Option<Remark> {
