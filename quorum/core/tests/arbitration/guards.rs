@@ -262,7 +262,7 @@ fn every_guard_is_detected_by_a_script_when_disabled() {
 fn every_guard_is_consulted() {
     let mut source = String::new();
     collect_sources(
-        &Path::new(env!("CARGO_MANIFEST_DIR")).join("src/arbitration"),
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/src/arbitration"),
         &mut source,
     );
     for guard in Guard::ALL {
