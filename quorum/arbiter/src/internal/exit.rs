@@ -6,7 +6,6 @@ use std::process::ExitCode;
 
 /// The program's exit status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Exit {
     /// Success, or a positive result of a query.
     Done,
