@@ -55,7 +55,7 @@ fn create_disk_image(work: &Path, name: &str) -> Result<PathBuf> {
 /// Builds `qctl` in release mode and starts our target.
 pub(crate) fn start_our_target(dir: &Path, work: &Path) -> Result<Target> {
     let built = Command::new(env!("CARGO"))
-        .args(["build", "--quiet", "--release", "--package", "qctl"])
+        .args(["build", "--quiet", "--profile=bench", "--package", "qctl"])
         .status()?;
     ensure!(built.success(), "qctl cannot be built");
     let mut process = Command::new(dir.join("qctl"))

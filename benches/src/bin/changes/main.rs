@@ -1,6 +1,6 @@
 //! Measures how fast a cluster commits changes.
 //!
-//! `cargo run -p benches --release --bin changes -- target/release/qctl`
+//! `cargo run -p benches --profile bench --bin changes -- target/release/qctl`
 //!
 //! The benchmark runs three services of the given `qctl` on loopback addresses, with an emulated
 //! disk. Clients set keys through the Unix socket of one service. A client sends its next change
@@ -78,7 +78,7 @@ fn parse_arguments() -> Option<Arguments> {
 
 fn main() -> ExitCode {
     let Some(arguments) = parse_arguments() else {
-        let usage = "usage: changes QCTL [--dir DIR] [--rounds N] [--parts | --disks | --beside OTHER]\nQCTL is a release build: cargo build --release -p qctl";
+        let usage = "usage: changes QCTL [--dir DIR] [--rounds N] [--parts | --disks | --beside OTHER]\nQCTL is a release build: cargo build --profile bench -p qctl";
         return fail(usage);
     };
     match measure(&arguments) {

@@ -1,6 +1,6 @@
 //! Measures how the costs of a cluster grow with its groups.
 //!
-//! `cargo run -p benches --release --bin groups -- --qctl target/release/qctl`
+//! `cargo run -p benches --profile bench --bin groups -- --qctl target/release/qctl`
 //!
 //! One machine cannot run thousands of groups, so there are two parts. [`services`] measures three
 //! real services whose groups are stopped. [`planner`] measures the planner in this process, with

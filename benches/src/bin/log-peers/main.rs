@@ -1,6 +1,6 @@
 //! Compares our log with other engines in one run.
 //!
-//! `cargo run -p benches --release --bin log-peers -- --dir DIR`
+//! `cargo run -p benches --profile bench --bin log-peers -- --dir DIR`
 //!
 //! The run is interleaved and writes incompressible payloads to the file system of `--dir`. Each
 //! row is measured in rounds. Every engine runs once per round, in an order reshuffled from the
@@ -59,7 +59,7 @@ fn main() -> std::process::ExitCode {
             "--quiet",
             "--package",
             "benches",
-            "--release",
+            "--profile=bench",
             "--features",
             "peers",
         ])
