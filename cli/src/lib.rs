@@ -1,5 +1,5 @@
-//! The full `qctl`: the cluster commands, on top of [`qctl_toolkit`]. Without the feature `cluster`,
-//! this library is empty.
+//! The full `qctl`: the cluster commands, on top of [`qctl_toolkit`]. Without the feature
+//! `cluster`, this library is empty.
 //!
 //! | module | purpose |
 //! |---|---|

@@ -1,4 +1,5 @@
-//! `qctl sim`. The toolkit computes the waiting [`times`], and the full program adds the simulations.
+//! `qctl sim`. The toolkit computes the waiting [`times`], and the full program adds the
+//! simulations.
 
 pub(crate) mod times;
 

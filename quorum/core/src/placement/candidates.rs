@@ -112,8 +112,8 @@ impl fmt::Display for Obstacle {
 }
 
 impl Facts<'_> {
-    /// Returns the nodes that are quarantined because they recently dropped out of the cluster several
-    /// times. A quarantined node gets a group only if no other node can run it.
+    /// Returns the nodes that are quarantined because they recently dropped out of the cluster
+    /// several times. A quarantined node gets a group only if no other node can run it.
     #[must_use]
     pub fn quarantined_nodes(&self, database: &Database, clock: Clock) -> Vec<String> {
         let next = database.position();
