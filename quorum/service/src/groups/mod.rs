@@ -32,7 +32,7 @@ use monitors::Monitors;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::resource::{News, Order};
-use quorum_resources::kinds::internal::ExportUpdates;
+use quorum_resources::kinds::internal::ParameterUpdates;
 use rights::Rights;
 use std::collections::BTreeMap;
 
@@ -43,7 +43,7 @@ pub(crate) struct Resources {
     pub(crate) storage: unfenced::StorageGuard,
     pub(crate) health_checks: HealthChecks,
     pub(crate) held: HeldGroupFiles,
-    pub(crate) exports: ExportUpdates,
+    pub(crate) parameter_updates: ParameterUpdates,
     pub(crate) rights: Rights,
     pub(crate) fitness: Fitness,
     pub(crate) failures: failures::LocalFailures,
@@ -68,7 +68,7 @@ impl Resources {
         }
         self.follower.invalidate();
         let (node, groups) = (cx.name_of(cx.me), &cx.node.views().groups);
-        if let Err(why) = self.exports.publish(&cx.seat.name, &node, groups) {
+        if let Err(why) = self.parameter_updates.publish(&cx.seat.name, &node, groups) {
             let why = format!("cannot pass changed exports to an NFS server: {why}");
             cx.journal
                 .log_event(event_text::trouble_event("monitor", why));

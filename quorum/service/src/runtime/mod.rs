@@ -105,7 +105,7 @@ pub struct Service {
     old_writes: crate::probes::old_writes::OldWrites,
     initiators: crate::probes::initiators::InitiatorCheck,
     host_rules: crate::probes::host_rules::HostRules,
-    nfs_servers: crate::probes::nfs_servers::NfsServers,
+    type_probes: crate::probes::kinds::TypeProbes,
     alarms: AlarmDriver,
     onsets: Onsets,
     hosting: Hosting,
@@ -275,7 +275,7 @@ impl Service {
         self.initiators.poll(&mut self.cx, &self.disks);
         self.links.poll_twins(&mut self.cx, &mut self.disks);
         self.host_rules.poll(&mut self.cx);
-        self.nfs_servers.poll(&mut self.cx);
+        self.type_probes.poll(&mut self.cx);
         self.resources
             .strays
             .poll(&mut self.cx, self.resources.adoption.as_ref());

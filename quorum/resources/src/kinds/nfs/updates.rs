@@ -25,12 +25,12 @@ struct Update {
 
 /// The service's end.
 #[derive(Debug, Default)]
-pub struct ExportUpdates {
+pub struct ParameterUpdates {
     /// The groups at the last successful call.
     known: SharedMap<String, Group>,
 }
 
-impl ExportUpdates {
+impl ParameterUpdates {
     /// Writes the files of the changed groups that are assigned to `node`.
     ///
     /// # Errors

@@ -32,7 +32,7 @@ pub(crate) enum Reporter {
     FollowedFiles,
     HostRules,
     DataDisks,
-    NfsServers,
+    ResourceTypes,
     Evidence,
 }
 

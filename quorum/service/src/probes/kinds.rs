@@ -1,0 +1,66 @@
+//! Runs the probes that resource types declare, while this node has a resource of such a type.
+
+use crate::base::Context;
+use crate::base::node_faults::{NodeFault, Reporter};
+use quorum_arbiter::host::now;
+use quorum_core::views::Group;
+use quorum_core::{Instant, SharedMap};
+use quorum_resources::kinds::internal::{has_probe, nfs_faults};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The schedule of the probes of all resource types.
+#[derive(Default)]
+pub(crate) struct TypeProbes {
+    /// The groups at the last poll.
+    known: SharedMap<String, Group>,
+    /// The groups on this node that have a resource with a probe.
+    probed: BTreeSet<String>,
+    /// Whether the last check found no fault. A fault can outlast its group's assignment, and
+    /// an earlier run of the service.
+    is_clear: bool,
+    next_check: Instant,
+}
+
+impl TypeProbes {
+    /// Runs the probes if they are due. They read only the runtime directory, so they cannot hang.
+    ///
+    /// The caller polls at [`Self::next_deadline`], and after each change of the groups.
+    pub(crate) fn poll(&mut self, cx: &mut Context) {
+        self.follow_groups(cx);
+        if self.next_deadline().is_some_and(|due| now() >= due) {
+            self.next_check = now() + INTERVAL;
+            let faults = nfs_faults(&cx.seat.name);
+            self.is_clear = faults.is_empty();
+            let faults = faults.into_iter().map(NodeFault::Nfs);
+            cx.node_faults.set(Reporter::ResourceTypes, faults);
+        }
+    }
+
+    /// Returns the time of the next check, or `None` while there is nothing to check.
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        (!self.is_clear || !self.probed.is_empty()).then_some(self.next_check)
+    }
+
+    fn follow_groups(&mut self, cx: &Context) {
+        let groups = &cx.node.views().groups;
+        let changed = groups.changed_since(&self.known);
+        if changed.is_empty() {
+            return;
+        }
+        let me = cx.node.name_of(cx.me).unwrap_or(&cx.seat.own_name);
+        let is_probed = |group: &Group| {
+            group.node() == Some(me) && group.resources.values().any(|one| has_probe(&one.kind))
+        };
+        for name in changed {
+            if groups.get(name).is_some_and(is_probed) {
+                self.probed.insert(name.clone());
+            } else {
+                self.probed.remove(name);
+            }
+        }
+        self.known = groups.clone();
+    }
+}
