@@ -14,55 +14,15 @@ pub mod internal {
     };
 }
 
+#[doc(hidden)]
+pub use crate::views::guest_parameters::HOST_FENCED;
+pub use crate::views::guest_parameters::{ADOPT, BOOT_FROM, NETWORK, ORIGIN, STRICT, digest};
+pub(crate) use crate::views::guest_parameters::{LEVEL_3_PARAMETERS, plain_boot_digest};
+
 use crate::fencing::FencingMethod;
 use crate::kinds::TypeFacts;
-use crate::wire;
+use crate::views::guest_parameters::{BOOT_DIGEST_PARAMETER, Parameters};
 use minicbor::{Decode, Encode};
-use std::collections::BTreeMap;
-
-type Parameters = BTreeMap<String, String>;
-
-/// The parameter added to guests created at protocol level 3 or later. Older guests keep the
-/// storage rules under which they were created.
-pub const STRICT: &str = "qctl-strict";
-/// The parameter added to a guest whose group requires a watchdog or a power device. Such a guest
-/// may use storage that cannot be reserved.
-#[doc(hidden)]
-pub const HOST_FENCED: &str = "qctl-host-fenced";
-/// The parameter that preserves the boot digest of a guest whose parameters changed without a
-/// restart.
-pub(crate) const BOOT_DIGEST_PARAMETER: &str = "qctl-boot";
-/// The parameter that names the node where libvirt managed the guest before the cluster took it
-/// over.
-pub const ORIGIN: &str = "origin";
-/// The parameter that identifies the process of a running guest being adopted on [`ORIGIN`].
-pub const ADOPT: &str = "adopt";
-/// The parameter that names the images with the newest data, for the next boot.
-pub const BOOT_FROM: &str = "boot_from";
-/// The parameter that names the network for migrations.
-pub const NETWORK: &str = "network";
-
-/// The parameters that require protocol level 3. Changing them does not restart a guest.
-pub(crate) const LEVEL_3_PARAMETERS: [&str; 7] = [
-    ADOPT,
-    "bandwidth",
-    BOOT_FROM,
-    NETWORK,
-    "on_shutdown",
-    ORIGIN,
-    "tls",
-];
-/// Parameters that can change without restarting a guest, in addition to `LEVEL_3_PARAMETERS`.
-const NO_RESTART_PARAMETERS: [&str; 5] = ["agent", "live", "migrate_s", "shared", "uri"];
-
-fn digest_of(parameters: &Parameters, counts: impl Fn(&str) -> bool) -> String {
-    let all = parameters.iter();
-    let all = all.filter(|(name, _)| !name.starts_with("qctl-") && counts(name));
-    format!(
-        "{:08x}",
-        crc32fast::hash(&wire::to_bytes(&all.collect::<Vec<_>>()))
-    )
-}
 
 /// Returns a guest's parameters as they apply in a group with this configured fencing method.
 #[doc(hidden)]
@@ -75,19 +35,6 @@ pub fn with_fencing_method(parameters: &Parameters, method: Option<FencingMethod
         parameters.remove(HOST_FENCED);
     }
     parameters
-}
-
-/// Returns a checksum of the stored parameters, excluding those that the cluster adds.
-#[must_use]
-pub fn digest(parameters: &Parameters) -> String {
-    digest_of(parameters, |_| true)
-}
-
-/// Returns a checksum of the stored parameters that a guest boots with.
-pub(crate) fn plain_boot_digest(parameters: &Parameters) -> String {
-    digest_of(parameters, |name| {
-        !LEVEL_3_PARAMETERS.contains(&name) && !NO_RESTART_PARAMETERS.contains(&name)
-    })
 }
 
 /// The value that changes when the guest has to restart. `given` are the parameters as

@@ -6,8 +6,9 @@
 //! Nodes of different versions must reach the same decisions from the same database. Once a
 //! resource type is released, its facts can therefore change only with a new protocol level.
 
-use crate::conditions::{Probe, TypeNeeds};
-use crate::fencing::FencingMethod;
+use crate::conditions::Probe;
+use crate::fencing_method::FencingMethod;
+use internal::TypeNeeds;
 use std::collections::BTreeMap;
 
 /// The facts about one resource type. There are no defaults, so each type must state every fact.
@@ -605,9 +606,28 @@ impl TypeFacts {
 
 /// Items for this project's own crates, which may change in any release.
 pub mod internal {
-    use super::TypeFacts;
+    use super::{Probe, TypeFacts};
     use std::collections::BTreeMap;
     use std::net::IpAddr;
+
+    /// What must hold for the resources of one type.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub struct TypeNeeds {
+        /// What the monitor checks while the resource runs.
+        pub running: &'static str,
+        /// What [`Probe::Prerequisites`] checks on every node that may take the resource over.
+        pub takeover: &'static str,
+        /// The probes on which a takeover depends, except those that concern all types.
+        pub probes: &'static [Probe],
+    }
+
+    impl TypeNeeds {
+        /// Returns what a type declares.
+        #[must_use]
+        pub const fn of(facts: &TypeFacts) -> &'static Self {
+            facts.needs
+        }
+    }
 
     /// Returns the client-facing IP address of a resource, if its type has one.
     #[must_use]

@@ -22,8 +22,7 @@
 //! [`FINGERPRINT_PREFIX`] before every node's fingerprint. Such a program then does not find its
 //! own key in the database, and acts like an evicted node.
 
-use crate::change::code;
-use crate::database::Refusal;
+use crate::database::{Refusal, code};
 use crate::kinds::{LAUNCH_PARAMETERS, TypeFacts};
 use crate::views::Cluster;
 use minicbor::{Decode, Encode};
@@ -98,7 +97,7 @@ impl Cluster {
             .find(|name| parameters.contains_key(*name));
         let has_fence_list = parameters
             .get("fence")
-            .is_some_and(|text| crate::data_disks::fence_list(text).count() > 1);
+            .is_some_and(|text| crate::views::data_disks::fence_list(text).count() > 1);
         match newer.filter(|_| facts.is_command()) {
             Some(name) => self.require_level(Level::THREE, &format!("a command's {name}")),
             None if facts.is_timer() => self.require_level(Level::THREE, "a timer"),

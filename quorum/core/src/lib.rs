@@ -30,6 +30,7 @@ pub mod database;
 pub mod disks;
 #[doc(hidden)]
 pub mod fencing;
+mod fencing_method;
 mod followed;
 mod foreign_guests;
 pub mod guest;
@@ -69,8 +70,10 @@ pub mod internal {
     pub use crate::compat::outputs;
     pub use crate::compat::reasons::{ADMISSION_REASON, is_admission};
     pub use crate::conditions::*;
+    pub use crate::kinds::internal::TypeNeeds;
     pub use crate::node::requester::{PartReply, ServicePart};
     pub use crate::node::requests::{ClientRequests, ServiceRequests};
+    pub use crate::placement::gaps::unchecked_gaps;
     pub use crate::placement::retries::Retry;
     pub use crate::placement::tolerance_advice::*;
 

@@ -25,6 +25,7 @@ use crate::ids::Position;
 use minicbor::{Decode, Encode};
 
 pub use crate::compat::pseudo_groups::{group_of_side, source_side, target_side};
+pub use crate::views::migration::{Migration, Stage};
 
 crate::compat::aliases!(migration);
 
@@ -41,63 +42,7 @@ pub const TARGET: &str = "qctl-target";
 /// The parameter of a step that holds the target's address.
 pub const ADDRESS: &str = "qctl-address";
 
-/// A migration that is in progress according to the log.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
-pub struct Migration {
-    /// The position of the record that started the migration, which also identifies it.
-    pub since: Position,
-    /// The target.
-    pub to: String,
-    /// The current stage.
-    pub stage: Stage,
-    /// The start time, in milliseconds since 1970.
-    pub at_ms: u64,
-}
-
-/// The stage of a migration.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
-pub enum Stage {
-    /// Both nodes check that the guest can move. Nothing has stopped.
-    Check,
-    /// The other resources of the group stop.
-    Quiet,
-    /// The source copies the guest.
-    Copy,
-    /// The source should abort copying the guest. The result that the source reports still decides
-    /// the migration's outcome.
-    Cancel,
-    /// The guest stays, and the source resumes it.
-    Resume,
-    /// The guest is assigned to the target, which resumes its copy.
-    Switched,
-}
-
 impl Stage {
-    pub(crate) const STORED_NAMES: &[&str] =
-        &["check", "quiet", "copy", "cancel", "resume", "switched"];
-    const ALL: [Self; 6] = [
-        Self::Check,
-        Self::Quiet,
-        Self::Copy,
-        Self::Cancel,
-        Self::Resume,
-        Self::Switched,
-    ];
-
-    /// Returns the stage's name in the database.
-    #[must_use]
-    pub const fn word(self) -> &'static str {
-        Self::STORED_NAMES[self as usize]
-    }
-
-    /// Parses a stage name.
-    #[must_use]
-    pub fn of(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|stage| stage.word() == word)
-    }
-
     /// The steps that the source runs.
     #[must_use]
     pub const fn steps(self) -> &'static [Step] {
@@ -109,12 +54,6 @@ impl Stage {
             Self::Resume => &[Step::Resume],
             Self::Switched => &[],
         }
-    }
-
-    /// Returns whether the source may have begun to copy the guest, and still has the assignment.
-    #[must_use]
-    pub const fn has_begun(self) -> bool {
-        matches!(self, Self::Copy | Self::Cancel | Self::Resume)
     }
 }
 

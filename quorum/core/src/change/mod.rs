@@ -43,7 +43,7 @@ mod roll;
 mod running_guest;
 mod secrets;
 mod topology;
-pub(crate) mod type_names;
+mod type_names;
 mod validator;
 mod verb;
 mod volumes;
@@ -67,14 +67,8 @@ crate::compat::aliases!(change);
 
 /// The exit codes of refusals.
 pub mod code {
-    /// The request is invalid.
-    pub const USAGE: u8 = 1;
-    /// The condition of the request does not hold.
-    pub(super) const NO: u8 = 36;
-    /// There is no such object.
-    pub const NO_SUCH: u8 = 105;
-    /// The request is not allowed now, or requires `--yes`.
-    pub const REFUSED: u8 = 107;
+    pub(super) use crate::database::code::NO;
+    pub use crate::database::code::{NO_SUCH, REFUSED, USAGE};
 }
 
 /// A change request.

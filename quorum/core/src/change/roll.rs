@@ -6,9 +6,10 @@ use super::validator::{Validated, Validator, refuse};
 use crate::database::Value;
 use crate::ids::Position;
 use crate::level::Level;
+use crate::placement::roll::Fault;
 use crate::placement::{Clock, faults_to_accept};
-use crate::roll::{
-    End, Fault, Outcome, ROOT, Reboot, Roll, Spec, Stage, Turn, begin_stage, is_roll_key, roll_key,
+use crate::views::roll::{
+    End, Outcome, ROOT, Reboot, Roll, Spec, Stage, Turn, begin_stage, is_roll_key, roll_key,
     turn_key,
 };
 use crate::views::{Edit, Node, form_of, is_label, key, one_line};

@@ -142,3 +142,31 @@ fn change_position() -> Position {
         place: 9,
     }
 }
+
+#[test]
+fn an_existing_duplicate_is_listed_and_blocks_no_other_change() {
+    let values = ["web", "two"].into_iter().flat_map(|group| {
+        [
+            ("wanted", true.into()),
+            ("resources/main/kind", "unit".into()),
+            ("resources/main/parameters/unit", "nginx".into()),
+        ]
+        .map(|(key, value)| Effect::Set(format!("groups/{group}/{key}").parse().unwrap(), value))
+    });
+    let database = Database::new().with(&values.collect::<Vec<_>>());
+    let listed = Vec::from_iter(database.views().duplicates());
+    assert_eq!(listed.len(), 1, "{listed:?}");
+    assert_eq!(listed[0].resources, ["two.main", "web.main"]);
+    assert_eq!(listed[0].shared, "the systemd unit nginx.service");
+
+    for (name, value, left) in [("stop_s", "20", 1), ("unit", "apache2", 0)] {
+        let change = Change::from(Verb::SetResource {
+            group: "two".into(),
+            resource: "main".into(),
+            settings: vec![Setting::new(name, value)],
+        });
+        let effects = change.validate(&database, &Seen::default(), Position::START);
+        let after = database.with(&effects.unwrap());
+        assert_eq!(after.views().duplicates().len(), left);
+    }
+}

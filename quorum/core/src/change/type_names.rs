@@ -5,18 +5,7 @@
 
 use super::validator::{Validated, refuse};
 use super::{Verb, code};
-use crate::kinds::TypeFacts;
-use crate::views::Views;
-
-/// Returns the type as which a node runs `kind`.
-pub(crate) fn without_stray_suffix(kind: &str) -> &str {
-    let family = TypeFacts::of_family(kind);
-    if family.is_agent() || family.name.is_empty() {
-        kind
-    } else {
-        family.name
-    }
-}
+use crate::views::{Views, without_stray_suffix};
 
 /// Checks the resources that a change adds to these groups.
 pub(super) fn check_change<'a>(

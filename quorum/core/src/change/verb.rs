@@ -621,7 +621,7 @@ pub enum Verb {
     StartRoll {
         /// What to do on each node.
         #[n(0)]
-        spec: crate::roll::Spec,
+        spec: crate::views::roll::Spec,
         /// The nodes in order, or empty for all.
         #[n(1)]
         nodes: Vec<String>,
@@ -678,7 +678,7 @@ pub enum Verb {
         at: Position,
         /// The result.
         #[n(2)]
-        outcome: crate::roll::Outcome,
+        outcome: crate::views::roll::Outcome,
     },
     /// Records what keeps a node from the work of its stage. Only that node requests this.
     #[doc(hidden)]

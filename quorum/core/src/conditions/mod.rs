@@ -9,7 +9,7 @@ mod probes;
 
 pub use evidence::{EvidenceId, EvidenceTable, ProbeInstance};
 pub use kinds::{Declaration, Kind, Need};
-pub use probes::{Expiry, Probe, ProbeDeclaration, TypeNeeds, unchecked_gaps};
+pub use probes::{Expiry, Probe, ProbeDeclaration};
 
 /// What a condition is about.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

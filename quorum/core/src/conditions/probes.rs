@@ -1,13 +1,7 @@
-//! Declares the probes that vouch for a node, and which groups depend on them.
+//! Declares the probes that vouch for a node.
 
-use super::{Kind, ProbeInstance};
-use crate::kinds::{self, TypeFacts};
-use crate::placement::Gap;
-use std::collections::BTreeSet;
+use super::Kind;
 use std::time::Duration;
-
-/// Maximum number of groups that a node's state names as unchecked. Types stand for any others.
-const NAMED_GROUPS_MAX: usize = 64;
 
 /// What follows when a probe exceeds its limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -106,51 +100,4 @@ impl Probe {
     pub const fn limit(self) -> Duration {
         Duration::from_secs(self.declaration().limit_s)
     }
-
-    /// Returns the types that declare this probe. One that no type declares concerns them all.
-    fn dependent_types(self) -> impl Iterator<Item = &'static TypeFacts> {
-        let declares = move |one: &TypeFacts| one.needs.probes.contains(&self);
-        let is_general = !kinds::ALL.iter().any(declares);
-        kinds::ALL
-            .iter()
-            .filter(move |one| is_general || declares(one))
-    }
-}
-
-/// What must hold for the resources of one type.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct TypeNeeds {
-    /// What the monitor checks while the resource runs.
-    pub running: &'static str,
-    /// What [`Probe::Prerequisites`] checks on every node that may take the resource over.
-    pub takeover: &'static str,
-    /// The probes on which a takeover depends, except those that concern all types.
-    pub probes: &'static [Probe],
-}
-
-impl TypeNeeds {
-    /// Returns what a type declares.
-    #[must_use]
-    pub const fn of(facts: &TypeFacts) -> &'static Self {
-        facts.needs
-    }
-}
-
-/// Returns the gaps by which a node with these overdue probes asks to be tried last.
-#[must_use]
-pub fn unchecked_gaps(overdue: &BTreeSet<ProbeInstance>) -> BTreeSet<Gap> {
-    let mut gaps = BTreeSet::new();
-    for ProbeInstance { probe, target } in overdue {
-        match (probe.declaration().expiry, target) {
-            (Expiry::Unknown | Expiry::Fails, _) => {}
-            (Expiry::TriedLast, Some(group)) if gaps.len() < NAMED_GROUPS_MAX => {
-                gaps.insert(Gap::UncheckedGroup(group.clone()));
-            }
-            (Expiry::TriedLast, _) => {
-                let types = probe.dependent_types();
-                gaps.extend(types.map(|one| Gap::UncheckedType(one.name.to_owned())));
-            }
-        }
-    }
-    gaps
 }

@@ -37,10 +37,11 @@ mod lineage;
 mod reconcile;
 mod starting;
 
+pub use crate::views::marks::{Mark, Marks};
+pub(crate) use crate::views::marks::{marks_as_texts, parse_marks};
 pub use controller::ReplicaController;
 pub use inspection::{Action, Inspection, Phase, Proposal};
-pub use lineage::{Lineage, Mark, Marks, MissingMarkReason};
-pub(crate) use lineage::{marks_as_texts, parse_marks};
+pub use lineage::{Lineage, MissingMarkReason};
 
 use crate::ids::Position;
 use crate::views::{Assignment, Copies};

@@ -18,32 +18,31 @@ mod chores;
 mod first_mount;
 mod holdings;
 mod identity;
+mod legacy;
 mod outages;
-mod record;
 mod source;
 mod status;
-mod traits;
 mod update;
 
-pub use crate::node::storage::{report_overdue_teardowns, resource_states, set_reserving};
+pub(crate) use crate::views::data_disks::records_with_lost_paths;
+pub use crate::views::data_disks::{
+    Disk, Holder, NodeId, Reach, Record, Source, Traits, activates_volumes,
+    groups_with_changed_records, records, records_of,
+};
 pub use chores::{Chore, chores, is_release_due, watches};
 pub(crate) use first_mount::mark_earlier_mounts;
 pub use first_mount::{asks_for_format, first_mount, was_mounted};
 pub use holdings::{HeldDisk, Holdings};
 pub use identity::{Mismatch, Resolution};
+pub(crate) use legacy::is_legacy_run;
+pub use legacy::may_reserve_itself;
 pub use outages::Outages;
-pub use record::{
-    Disk, Holder, NodeId, Reach, Record, groups_with_changed_records, may_reserve_itself, records,
-    records_of,
-};
-pub(crate) use record::{ROOT, Records, is_legacy_run, records_with_lost_paths};
-pub(crate) use source::{GroupDisks, fence_list, is_unprotected};
+pub(crate) use source::is_unprotected;
 pub use source::{
-    Policy, Source, activates_volumes, attaches_disks, groups_with_disks_on, has_private_disks,
-    lost_disk_wait, sources_before, sources_of,
+    Policy, attaches_disks, groups_with_disks_on, has_private_disks, lost_disk_wait,
+    sources_before, sources_of,
 };
 pub use status::{DiskProblem, describe_kept_reservation, fault, problems, warnings};
-pub use traits::Traits;
 pub use update::{Update, check_claim};
 
 /// The facts about the resource type `volume-group`.

@@ -7,6 +7,9 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
+/// The parent key of the history of outages, which no view reads.
+pub(crate) const HISTORY_ROOT: &str = "history";
+
 /// The path of a value: names separated by `/`.
 ///
 /// A name consists of letters, digits and `-_.:@+=`, so that a key needs no escaping in a shell, a
@@ -82,6 +85,11 @@ impl Key {
         name.chars()
             .find(|c| !allowed(*c))
             .map_or(Ok(()), |c| Err(ParseKeyError::Character(c)))
+    }
+
+    /// Returns whether the key belongs to the history of outages.
+    pub(crate) fn is_history(&self) -> bool {
+        is_at_or_below(self.as_str(), HISTORY_ROOT)
     }
 }
 

@@ -4,8 +4,7 @@
 //! leaves room for the last two, the next, and a late write of an earlier owner. The log accepts up
 //! to a third, because the cluster's own entries, such as assignments, are never refused.
 
-use super::{Database, Effect, Refusal};
-use crate::change::code;
+use super::{Database, Effect, Refusal, code};
 use crate::level::Level;
 use crate::views::DiskPlace;
 

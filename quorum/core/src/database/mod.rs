@@ -18,6 +18,7 @@
 //! Clones share unchanged data and are cheap, so a reader can take a clone and inspect it
 //! elsewhere.
 
+pub(crate) mod code;
 mod encoding;
 mod epochs;
 mod key;
@@ -32,7 +33,7 @@ mod value;
 
 pub use encoding::Damaged;
 pub use epochs::{EpochStart, Standing};
-pub(crate) use key::is_at_or_below;
+pub(crate) use key::{HISTORY_ROOT, is_at_or_below};
 pub use key::{Key, ParseKeyError};
 pub(crate) use recount::DigestVerification;
 pub use reply_cache::{Answer, ReplyLookup};

@@ -98,7 +98,7 @@ impl Effect {
     #[must_use]
     pub fn concerns_history(&self) -> bool {
         let (Self::Set(key, _) | Self::Delete(key)) = self;
-        crate::history::is_history(key)
+        key.is_history()
     }
 }
 

@@ -24,11 +24,7 @@ pub(super) fn entry_bytes(key: &Key, value: &Value) -> usize {
 }
 
 fn history_bytes(key: &Key, value: &Value) -> usize {
-    if crate::history::is_history(key) {
-        value.bytes()
-    } else {
-        0
-    }
+    if key.is_history() { value.bytes() } else { 0 }
 }
 
 pub(super) fn entry_sum(key: &Key, value: &Value) -> u64 {

@@ -48,7 +48,7 @@ pub fn history(
     let is_kept = |effect: &Effect| {
         let (Effect::Set(key, _) | Effect::Delete(key)) = effect;
         // The replica may predate the end of its roll, which would then reboot nodes again.
-        !crate::roll::is_roll_key(key)
+        !crate::views::roll::is_roll_key(key)
             && !disk.is_described_by(key)
             && !own_keys.iter().flatten().any(|own| own == key.as_str())
             // Every former owner has stopped or has agreed to the recovery, so none uses a mark.

@@ -18,7 +18,6 @@ mod sync;
 mod tracker;
 mod update;
 
-pub use crate::node::storage::poll_files;
 pub use sync::{Action, Reading, Request};
 pub use tracker::Tracker;
 pub use update::Update;

@@ -3,8 +3,8 @@
 
 use super::{Image, Origin, Process, Record, Sighting};
 use crate::change::Verb;
-use crate::data_disks::NodeId;
 use crate::level::Level;
+use crate::views::data_disks::NodeId;
 use crate::views::{Group, Node, Views};
 use crate::wire;
 use minicbor::{Decode, Encode};

@@ -10,11 +10,10 @@
 //! resource. A [`Tally`] schedules and counts the attempts of one check. The two are separate so
 //! that a check that keeps passing never wakes the node's thread.
 
-mod settings;
 mod tally;
 
-pub(crate) use settings::CHECK_OPTIONS;
-pub use settings::{HealthCheck, HttpTarget, Statuses, Target, is_check_setting};
+pub(crate) use crate::views::health_check::CHECK_OPTIONS;
+pub use crate::views::health_check::{HealthCheck, HttpTarget, Statuses, Target, is_check_setting};
 pub use tally::{Attempt, Tally};
 
 use crate::Instant;

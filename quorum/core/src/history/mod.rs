@@ -37,11 +37,11 @@ pub use ledger::{Ledger, Totals};
 pub use scene::Peer;
 pub use snapshot::{Downtime, Snapshot};
 
-use crate::database::{Key, is_at_or_below};
+use crate::database::{HISTORY_ROOT, Key};
 use std::time::Duration;
 
 /// The key below which each group has its [`Ledger`]. It is also the author of their changes.
-pub const ROOT: &str = "history";
+pub const ROOT: &str = HISTORY_ROOT;
 
 /// Maximum total size of all ledgers in bytes, or a tenth of the database's limit if that is more.
 pub const BYTES_MAX: usize = 640 * 1024;
@@ -54,7 +54,7 @@ const PERIOD_DAYS: u64 = 30;
 /// Returns whether the key belongs to the history.
 #[must_use]
 pub fn is_history(key: &Key) -> bool {
-    is_at_or_below(key.as_str(), ROOT)
+    key.is_history()
 }
 
 /// Milliseconds on this node's monotonic clock. Times before the boot are negative.

@@ -305,7 +305,7 @@ fn release(scene: &Scene<'_>, group: &Group, node: &String, assignment: Position
     } else if record.is_some_and(Node::is_rolling) {
         (Kind::Move, format!("left {node} for a roll"))
     } else if let Some(home) =
-        target.filter(|to| to.roll_stage() == Some(crate::roll::Stage::Failback))
+        target.filter(|to| to.roll_stage() == Some(crate::views::roll::Stage::Failback))
     {
         (Kind::Move, format!("moved back to {} in a roll", home.name))
     } else if record.is_some_and(|record| record.paused) {

@@ -361,8 +361,10 @@ impl<'a> OrderBuilder<'a> {
 
     /// Deletes a group's history of outages.
     pub(super) fn clear_history(&mut self, group: &Group) {
-        self.edit
-            .delete(crate::views::key(&[crate::history::ROOT, &group.name]));
+        self.edit.delete(crate::views::key(&[
+            crate::database::HISTORY_ROOT,
+            &group.name,
+        ]));
     }
 
     /// Deletes the whole object.

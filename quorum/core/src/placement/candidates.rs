@@ -6,7 +6,7 @@ use crate::database::Database;
 use crate::fencing::FencingMethod;
 use crate::kinds::TypeFacts;
 use crate::level::Level;
-use crate::roll::Stage;
+use crate::views::roll::Stage;
 use crate::views::{Group, Node, Resource, Subset, Views};
 use std::fmt;
 use std::time::Duration;

@@ -69,7 +69,7 @@ impl Board<'_> {
             && !self.lacks_mount(group, node)
             && !self.is_unchecked(group, node)
             && !self.lacks_replies(group, node)
-            && node.roll_stage() != Some(crate::roll::Stage::Return)
+            && node.roll_stage() != Some(crate::views::roll::Stage::Return)
             && (steady || !self.is_enabled(Guard::FailbackWaitsForASteadyNode))
             && (tries < TRIES_MAX && !just_failed
                 || !self.is_enabled(Guard::FailbackTriesAreBounded))

@@ -6,8 +6,14 @@
 //! any failures ("gaps") in its state report.
 
 use super::{Facts, NodeFacts};
+use crate::conditions::{Expiry, Probe, ProbeInstance};
+use crate::kinds::{self, TypeFacts};
 use crate::views::Views;
 use minicbor::{Decode, Encode};
+use std::collections::BTreeSet;
+
+/// Maximum number of groups that a node's state names as unchecked. Types stand for any others.
+const NAMED_GROUPS_MAX: usize = 64;
 
 /// Something that a member cannot reach or use.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
@@ -69,4 +75,32 @@ pub(crate) fn can_own(views: &Views, seen: &Facts<'_>, name: &str) -> bool {
     let mut gaps = node.faults.gaps.keys();
     let misses_member = gaps.any(|gap| matches!(gap, Gap::Node(one) if seen.is_member(one)));
     views.uses_disk(name) && reaches_disks && !misses_member && !node.faults.is_lagging
+}
+
+/// Returns the gaps by which a node with these overdue probes asks to be tried last.
+#[must_use]
+pub fn unchecked_gaps(overdue: &BTreeSet<ProbeInstance>) -> BTreeSet<Gap> {
+    let mut gaps = BTreeSet::new();
+    for ProbeInstance { probe, target } in overdue {
+        match (probe.declaration().expiry, target) {
+            (Expiry::Unknown | Expiry::Fails, _) => {}
+            (Expiry::TriedLast, Some(group)) if gaps.len() < NAMED_GROUPS_MAX => {
+                gaps.insert(Gap::UncheckedGroup(group.clone()));
+            }
+            (Expiry::TriedLast, _) => {
+                let types = dependent_types(*probe);
+                gaps.extend(types.map(|one| Gap::UncheckedType(one.name.to_owned())));
+            }
+        }
+    }
+    gaps
+}
+
+/// Returns the types that declare `probe`. One that no type declares concerns them all.
+fn dependent_types(probe: Probe) -> impl Iterator<Item = &'static TypeFacts> {
+    let declares = move |one: &TypeFacts| one.needs.probes.contains(&probe);
+    let is_general = !kinds::ALL.iter().any(declares);
+    kinds::ALL
+        .iter()
+        .filter(move |one| is_general || declares(one))
 }

@@ -85,3 +85,18 @@ pub fn needed_for(views: &Views, group: &str) -> BTreeSet<String> {
     }
     needed
 }
+
+#[cfg(test)]
+mod tests {
+    use super::Clock;
+
+    #[test]
+    fn weekday_follows_the_local_clock() {
+        // Friday, 15 January 2027, 08:00 UTC.
+        let wall_ms = 1_800_000_000_000;
+        let weekday = |minute| Clock { wall_ms, minute }.weekday();
+        // Honolulu, Los Angeles, London, Kathmandu, Auckland in summer.
+        let minutes = [22 * 60, 0, 8 * 60, 13 * 60 + 45, 21 * 60];
+        assert_eq!(minutes.map(weekday), [3, 4, 4, 4, 4]);
+    }
+}

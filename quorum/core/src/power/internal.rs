@@ -1,17 +1,8 @@
 //! What the service and the simulator need to know about methods. Not part of the supported API.
 
-use super::{DeviceCheck, Method, Power};
+pub use crate::views::power::TestResult;
 
-/// How far a method is known to switch its node.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum TestResult {
-    /// No test is on record. The method is used all the same.
-    Untested,
-    /// The last test switched the node off.
-    Passed,
-    /// The last test failed, or the method is distrusted.
-    Failed,
-}
+use super::{DeviceCheck, Method, Power};
 
 /// Returns how far one of the node's methods has been tested.
 #[must_use]

@@ -17,8 +17,8 @@
 //!
 //! | topic | module |
 //! |---|---|
-//! | devices and their syntax | `device` |
-//! | the state in the database, and the owner's changes to it | `view`, `sent`, `record` |
+//! | devices, their syntax, and the state in the database | `views::power` |
+//! | the owner's changes to that state | `record` |
 //! | running agents, and the interface to the driver | `agents` |
 //! | whether a node should be fenced, and when its request closes | `fencer` |
 //! | one pass over a node's methods | `attempt` |
@@ -27,28 +27,23 @@
 mod agents;
 mod attempt;
 mod checks;
-mod device;
 mod facts;
 mod fencer;
 mod guards;
 pub mod internal;
 mod record;
-mod sent;
-mod view;
 
+pub(crate) use crate::views::power::SentOff;
+pub use crate::views::power::{Confirmation, Demand, Device, FencingRequest, Method, Power};
 pub(crate) use agents::Agents;
 pub use agents::{Action, AgentResult, AgentRun, PowerEvent, PowerOutput};
 pub use attempt::HEARTBEAT_WAIT;
 pub use checks::DeviceCheck;
 pub(crate) use checks::{CHECKERS, CheckTarget, Checks};
-pub(crate) use device::check_methods;
-pub use device::{Device, Method};
 pub(crate) use facts::{Attendance, Facts, Restriction};
 pub(crate) use fencer::Fencer;
 pub use guards::{Guard, Guards};
 pub(crate) use record::Record;
-pub(crate) use sent::SentOff;
-pub use view::{Confirmation, Demand, FencingRequest, Power};
 
 /// The author of the log entries that power fencing writes.
 pub const AUTHOR: &str = "fencing";

@@ -16,13 +16,16 @@
 //! * A halt puts a drained node back in service, unless its command has begun.
 //! * A roll never changes whether a node is paused.
 
-mod fault;
-mod record;
 pub mod runner;
 
-pub use fault::Fault;
-pub use record::{End, Outcome, Reboot, Roll, Spec, Stage, Turn};
-pub(crate) use record::{begin_stage, is_roll_key, roll_key, turn_key};
+pub use crate::placement::roll::Fault;
+pub use crate::views::roll::{End, Outcome, ROOT, Reboot, Roll, Spec, Stage, Turn};
 
-/// The parent key of the roll's record.
-pub const ROOT: &str = "roll";
+impl Turn {
+    /// Returns whether the node's service has restarted since it was told to run the command.
+    #[must_use]
+    pub fn predates(&self, service: &crate::node::Node) -> bool {
+        self.incarnation
+            .is_some_and(|told| told != service.incarnation())
+    }
+}

@@ -11,9 +11,10 @@
 mod exchange;
 mod usage;
 
+pub use crate::views::secrets::{SETTING, SPEC_PARAMETER};
 pub use exchange::{Action, Exchange};
 pub(crate) use usage::check_resource;
-pub use usage::{SETTING, SPEC_PARAMETER, SecretUse, power_users, users};
+pub use usage::{SecretUse, power_users, users};
 
 use crate::database::Database;
 use crate::ids::Position;

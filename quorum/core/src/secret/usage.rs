@@ -5,17 +5,10 @@ use crate::kinds::TypeFacts;
 use crate::views::{Resource, check_name};
 use std::collections::BTreeSet;
 
-/// The resource setting that lists its secrets.
-pub const SETTING: &str = "use_secrets";
-
-/// The name of that setting among a resource's effective parameters, where a change restarts the
-/// resource. A real parameter cannot contain a slash.
-pub const SPEC_PARAMETER: &str = "/secrets";
-
 /// Maximum length of a variable's name, in bytes.
 const VARIABLE_BYTES_MAX: usize = 128;
 
-/// One entry of [`SETTING`]: `SECRET` for a file, or `VARIABLE=SECRET`.
+/// One entry of [`SETTING`](super::SETTING): `SECRET` for a file, or `VARIABLE=SECRET`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SecretUse<'a> {
     /// The environment variable, or `None` for a file.

@@ -3,7 +3,7 @@
 //! Alerts go to agents written for Pacemaker, which knows nodes, fencing and resource operations.
 //! All other events have the kind `cluster`.
 
-use crate::alarms::internal::Step;
+use super::episode_step::Step;
 
 /// The event details passed to an alert agent, in addition to the event's subject.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

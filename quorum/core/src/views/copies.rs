@@ -1,8 +1,8 @@
 //! Records which copies of a replicated group's data have every acknowledged write.
 
+use super::marks::{Marks, parse_marks};
 use super::read::{Broken, Reader};
 use super::{Cluster, Failure, Group, Resource};
-use crate::copies::{Marks, parse_marks};
 use crate::ids::Position;
 use crate::kinds::{self, TypeFacts};
 use crate::level::Level;

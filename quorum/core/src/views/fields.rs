@@ -5,17 +5,18 @@ use super::alert::check_event_filter_entry;
 use super::check_name;
 use super::days::Days;
 use super::group::{Failback, Failure};
+use super::health_check::{Statuses, Target, is_check_setting};
 use super::labels::{check_label, check_labels, is_label};
+use super::migration::Stage;
 use super::network::{Prefix, check_references};
 use super::recovery::TOLERANCE_MAX_S;
+use super::roll;
+use super::unfenced_storage::UnfencedStorage;
+use super::watchdog::{DeviceKind, TIMEOUT_MAX_S, TIMEOUT_MIN_S};
 use crate::database::Value;
-use crate::fencing::{FencingMethod, UnfencedStorage};
-use crate::health_check::{Statuses, Target, is_check_setting};
+use crate::fencing_method::FencingMethod;
 use crate::ids::Position;
 use crate::kinds::TypeFacts;
-use crate::migration::Stage;
-use crate::roll;
-use crate::watchdog::{DeviceKind, TIMEOUT_MAX_S, TIMEOUT_MIN_S};
 
 /// The type of a key's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -308,8 +309,8 @@ pub(super) const GROUP_FIELDS: &[Field] = &[
     cluster_set_field("disk_fault", Form::Text(TEXT_BYTES_MAX)),
     cluster_set_field("disk_fault_in", Form::Position),
     cluster_set_field(
-        crate::foreign_guests::FIELD,
-        Form::Bytes(crate::foreign_guests::RECORD_BYTES_MAX),
+        super::foreign_guests::FIELD,
+        Form::Bytes(super::foreign_guests::RECORD_BYTES_MAX),
     ),
     cluster_set_field("hold", Form::Flag),
     cluster_set_field("node", Form::Name),
@@ -375,7 +376,7 @@ pub(super) const RESOURCE_FIELDS: &[Field] = &[
     setting_field("start_s", Form::Number(1, SECONDS_PER_DAY)),
     setting_field("stop_s", Form::Number(1, SECONDS_PER_DAY)),
     setting_field("reload_signal", Form::Word(&["HUP", "USR1", "USR2"])),
-    setting_field(crate::secret::SETTING, Form::Texts),
+    setting_field(super::secrets::SETTING, Form::Texts),
     setting_field("check", Form::Check),
     setting_field("check_status", Form::Statuses),
     setting_field("check_text", Form::Text(256)),
@@ -517,7 +518,7 @@ impl Form {
             Self::Events => expect_list(value)?
                 .iter()
                 .try_for_each(|one| check_event_filter_entry(one)),
-            Self::PowerMethods => crate::power::check_methods(expect_list(value)?),
+            Self::PowerMethods => super::power::check_methods(expect_list(value)?),
             Self::Flag => value
                 .flag()
                 .map(|_| ())

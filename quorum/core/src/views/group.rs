@@ -1,15 +1,17 @@
 //! The database's view of a group: its desired state and its placement.
 
+use super::data_disks::GroupDisks;
+use super::fencing_wait::FencingWait;
 use super::guest::{self, Size};
 use super::instances::{self, InstanceUpdate, Instances, configured_name};
+use super::migration::{self, Migration};
+use super::unfenced_storage::UnfencedStorage;
 use super::{
     Cluster, Days, Measurement, Patience, RESOURCES_MAX, ReadResult, Resource, check_name,
 };
-use crate::data_disks::GroupDisks;
 use crate::database::Database;
-use crate::fencing::{FencingMethod, FencingWait, UnfencedStorage};
+use crate::fencing_method::FencingMethod;
 use crate::ids::Position;
-use crate::migration::Migration;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
@@ -75,7 +77,7 @@ pub struct Group {
     /// The unfenced storage that the operator has declared.
     pub(crate) declared_storage: Vec<UnfencedStorage>,
     pub(crate) disks: GroupDisks,
-    pub(crate) foreign: Option<Box<crate::foreign_guests::Record>>,
+    pub(crate) foreign: Option<Box<super::foreign_guests::Record>>,
 
     /// The group's assignment. Only the assigned node may run the group.
     pub assignment: Option<Assignment>,
@@ -187,8 +189,8 @@ impl Group {
         };
         let is_releasing = assignment.as_ref().is_some_and(|one| one.released);
         let is_cluster_held = database.get(Cluster::HOLD_KEY).is_some();
-        let migration = guest::read_migration(&read, assignment.as_ref())?;
-        let continues = guest::read_resumed_migration(&read, assignment.as_ref())?;
+        let migration = migration::read_migration(&read, assignment.as_ref())?;
+        let continues = migration::read_resumed_migration(&read, assignment.as_ref())?;
         // Ignore a maintenance hold during a migration, because it would leave the guest paused.
         let held = migration.is_none() && (read.flag("hold")? || is_cluster_held && !is_releasing);
         let update = InstanceUpdate::read(database, name, &read)?;
@@ -241,7 +243,7 @@ impl Group {
                 .text("proof")?
                 .and_then(|name| FencingMethod::named(&name)),
             declared_storage: read.parsed_list("unfenced_storage")?,
-            foreign: read.decoded(crate::foreign_guests::FIELD)?.map(Box::new),
+            foreign: read.decoded(super::foreign_guests::FIELD)?.map(Box::new),
             disks: GroupDisks {
                 is_strict: read.flag("strict_disks")?,
                 lost_disk_s: read.optional_number("lost_disk_s")?,

@@ -1,11 +1,12 @@
 //! The database's view of a group's guest, its migration, and the capacity that a group uses.
 
+use super::guest_parameters::{
+    ADOPT, BOOT_DIGEST_PARAMETER, HOST_FENCED, ORIGIN, STRICT, plain_boot_digest,
+};
+use super::migration::Stage;
 use super::read::{Broken, Reader};
-use super::{Assignment, Group, Resource};
-use crate::guest::{ADOPT, BOOT_DIGEST_PARAMETER, HOST_FENCED, ORIGIN, STRICT, plain_boot_digest};
-use crate::ids::Position;
+use super::{Group, Resource};
 use crate::kinds::TypeFacts;
-use crate::migration::{Migration, Stage};
 use minicbor::{Decode, Encode};
 use std::collections::BTreeMap;
 
@@ -57,41 +58,6 @@ pub fn memory_text(mib: u64) -> String {
     }
 }
 
-/// Reads the migration for the group's current assignment. The migration ends when the group is
-/// instructed to stop. It also ends when a version that does not know the migration keys reassigns
-/// the group.
-pub(super) fn read_migration(
-    read: &Reader<'_>,
-    present: Option<&Assignment>,
-) -> Result<Option<Migration>, Broken> {
-    let of = read.position("migration_of")?;
-    if !present.is_some_and(|present| !present.released && Some(present.at) == of) {
-        return Ok(None);
-    }
-    let stage = read.text("migration_stage")?;
-    let stage = stage.as_deref().and_then(Stage::of);
-    let (since, to) = (read.position("migration")?, read.text("migration_to")?);
-    let at_ms = read.timestamp_ms("migration_ms")?.unwrap_or_default();
-    Ok(since
-        .zip(to)
-        .zip(stage)
-        .map(|((since, to), stage)| Migration {
-            since,
-            to,
-            stage,
-            at_ms,
-        }))
-}
-
-/// If this assignment resumes a migrated guest, reads the position of that migration.
-pub(super) fn read_resumed_migration(
-    read: &Reader<'_>,
-    present: Option<&Assignment>,
-) -> Result<Option<Position>, Broken> {
-    let is_present = read.position("continues_in")? == present.map(|present| present.at);
-    Ok(read.position("continues")?.filter(|_| is_present))
-}
-
 /// Returns the total memory in the definitions of the guests among `resources`, in MiB.
 pub(super) fn memory_of<'a>(resources: impl Iterator<Item = &'a Resource>) -> u64 {
     let guests = resources.filter(|one| TypeFacts::of(&one.kind).is_guest());
@@ -106,7 +72,7 @@ impl Resource {
         let mut given = self.parameters.clone();
         if !self.secrets().is_empty() {
             given.insert(
-                crate::secret::SPEC_PARAMETER.to_owned(),
+                super::secrets::SPEC_PARAMETER.to_owned(),
                 self.secrets().join(","),
             );
         }

@@ -10,34 +10,46 @@
 //! * *Desired* state is stored next to *actual* state: `groups/web/wanted` and `groups/web/node`.
 //! * An invalid value is reported with its key, and does not prevent other objects from being read.
 //! * A database caches its views. After a change, only the affected objects are read again.
+//! * No view imports a module that decides. The records of rolls, power devices, data disks and the
+//!   like are defined here, and the modules that decide about them give them their public paths.
 
 mod absence;
 mod alert;
 mod cache;
 mod cluster;
 mod copies;
+pub(crate) mod data_disks;
 mod days;
 mod dependencies;
 mod disk_set;
+pub(crate) mod episode_step;
 mod exclusive;
+pub(crate) mod fencing_wait;
 mod fields;
+pub(crate) mod foreign_guests;
 mod group;
 mod guest;
+pub(crate) mod guest_parameters;
+pub(crate) mod health_check;
 mod index;
 mod instances;
 mod labels;
 mod main_resources;
+pub(crate) mod marks;
+pub(crate) mod migration;
 mod network;
 mod node;
 mod objects;
-mod power;
+pub(crate) mod power;
 mod priorities;
 mod read;
 mod recovery;
 mod resource;
-mod roll;
+pub(crate) mod roll;
+pub(crate) mod secrets;
 mod subsets;
-mod watchdog;
+pub(crate) mod unfenced_storage;
+pub(crate) mod watchdog;
 mod write;
 
 #[doc(hidden)]
@@ -69,6 +81,7 @@ pub use read::Broken;
 #[doc(hidden)]
 pub use read::objects_read;
 pub(crate) use recovery::{Measurement, Patience, TOLERANCE_MAX_S};
+pub(crate) use resource::without_stray_suffix;
 pub use resource::{OnFailure, Resource};
 #[doc(hidden)]
 pub use subsets::Subset;
@@ -114,7 +127,7 @@ pub struct Views {
     pub types: SharedMap<String, ResourceType>,
     /// The current or the last roll.
     #[doc(hidden)]
-    pub roll: Option<crate::roll::Roll>,
+    pub roll: Option<roll::Roll>,
     /// The invalid values in the database. An object that has an invalid value is omitted from the
     /// other fields.
     pub broken: Vec<Broken>,
@@ -123,7 +136,7 @@ pub struct Views {
     /// The effective priorities of the groups.
     pub(crate) priorities: Priorities,
     /// The records of the data disks.
-    pub(crate) data_disks: crate::data_disks::Records,
+    pub(crate) data_disks: data_disks::Records,
 }
 
 impl Views {
@@ -151,7 +164,7 @@ impl Views {
         let networks = named("networks", Object::Network);
         let types = named("types", Object::Type);
         let objects = nodes.chain(groups).chain(networks).chain(types);
-        let objects = objects.chain(named(crate::data_disks::ROOT, Object::DataDisk));
+        let objects = objects.chain(named(data_disks::ROOT, Object::DataDisk));
         let objects = objects.chain([Object::Cluster, Object::Roll]).collect();
         Self::default().with_reloaded(&objects, database)
     }

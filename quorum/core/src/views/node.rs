@@ -27,10 +27,10 @@ pub struct Node {
     pub keeps: bool,
     /// The node's part in the current or the last roll.
     #[doc(hidden)]
-    pub turn: Option<crate::roll::Turn>,
+    pub turn: Option<super::roll::Turn>,
     /// The node's watchdog, if it has one.
     #[doc(hidden)]
-    pub watchdog: Option<crate::watchdog::Watchdog>,
+    pub watchdog: Option<super::watchdog::Watchdog>,
     /// Whether the node is about to leave or has left.
     pub leaving: bool,
     /// Whether the node was evicted. Its record remains only until its last lease has certainly
@@ -58,7 +58,7 @@ pub struct Node {
     pub size: Size,
     /// The node's power devices and fencing state.
     #[doc(hidden)]
-    pub power: crate::power::Power,
+    pub power: super::power::Power,
 }
 
 impl Node {

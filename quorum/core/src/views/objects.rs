@@ -31,12 +31,12 @@ impl Object {
         let (objects, name) = (names.next()?, names.next());
         let variant: fn(String) -> Self = match objects {
             "cluster" => return Some(Self::Cluster),
-            crate::roll::ROOT => return Some(Self::Roll),
+            super::roll::ROOT => return Some(Self::Roll),
             "nodes" => Self::Node,
             "groups" => Self::Group,
             "networks" => Self::Network,
             "types" => Self::Type,
-            crate::data_disks::ROOT => Self::DataDisk,
+            super::data_disks::ROOT => Self::DataDisk,
             _ => return Some(Self::Other),
         };
         name.map(|name| variant(name.to_owned()))
@@ -50,8 +50,8 @@ impl Object {
             Self::Group(name) => ("groups", name),
             Self::Network(name) => ("networks", name),
             Self::Type(name) => ("types", name),
-            Self::DataDisk(name) => (crate::data_disks::ROOT, name),
-            Self::Roll => return Some(crate::roll::ROOT.to_owned()),
+            Self::DataDisk(name) => (super::data_disks::ROOT, name),
+            Self::Roll => return Some(super::roll::ROOT.to_owned()),
             Self::Other => return None,
         };
         Some(format!("{objects}/{name}"))

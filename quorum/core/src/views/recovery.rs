@@ -72,7 +72,7 @@ impl super::Resource {
         let facts = TypeFacts::of(&self.kind);
         facts.role == Role::FileSystem
             || facts.is_mirrored()
-            || crate::data_disks::activates_volumes(&self.kind)
+            || super::data_disks::activates_volumes(&self.kind)
     }
 }
 

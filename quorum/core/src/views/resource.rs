@@ -1,11 +1,11 @@
 //! The database's view of a resource.
 
 use super::fields::{RESOURCE_FIELDS, TEXT_BYTES_MAX};
+use super::health_check::{CHECK_OPTIONS, HealthCheck};
 use super::read::{Broken, Reader};
 use super::{RESOURCES_MAX, ReadResult};
 use crate::database::Database;
-use crate::fencing::FencingMethod;
-use crate::health_check::{CHECK_OPTIONS, HealthCheck};
+use crate::fencing_method::FencingMethod;
 use crate::ids::Position;
 use crate::kinds::{Claim, Role, TypeFacts};
 use std::collections::BTreeMap;
@@ -93,7 +93,7 @@ impl RareFields {
         let fields = Self {
             check_option: CHECK_OPTIONS.into_iter().find(|name| read.has(name)),
             reload_signal: read.text("reload_signal")?,
-            secrets: read.list(crate::secret::SETTING)?,
+            secrets: read.list(super::secrets::SETTING)?,
             boot: read.text("boot")?,
             running: read.text("running")?,
             unstored: read.text("unstored")?,
@@ -264,4 +264,14 @@ fn read_parameters(database: &Database, above: &str) -> Result<BTreeMap<String, 
         parameters.insert(name.to_owned(), text);
     }
     Ok(parameters)
+}
+
+/// Returns the type as which a node runs `kind`.
+pub(crate) fn without_stray_suffix(kind: &str) -> &str {
+    let family = TypeFacts::of_family(kind);
+    if family.is_agent() || family.name.is_empty() {
+        kind
+    } else {
+        family.name
+    }
 }

@@ -1,11 +1,11 @@
 //! An index of the groups by node and by property, so that the node's thread finds a few groups
 //! without visiting all of them.
 
+use super::data_disks::activates_volumes;
 use super::index::insert_or_remove;
 use super::{Group, Views};
 use crate::SharedMap;
-use crate::data_disks::activates_volumes;
-use crate::fencing::FencingMethod;
+use crate::fencing_method::FencingMethod;
 use crate::ids::Position;
 use crate::kinds::{Fencing, TypeFacts};
 use smol_str::SmolStr;

@@ -88,13 +88,3 @@ fn user_input_is_parsed_according_to_its_field() {
     assert_eq!(form_of("groups/web"), None);
     assert!(Form::Text(3).check(&"a\u{1b}".into()).is_err());
 }
-
-#[test]
-fn weekday_follows_the_local_clock() {
-    // Friday, 15 January 2027, 08:00 UTC.
-    let wall_ms = 1_800_000_000_000;
-    let weekday = |minute| crate::placement::Clock { wall_ms, minute }.weekday();
-    // Honolulu, Los Angeles, London, Kathmandu, Auckland in summer.
-    let minutes = [22 * 60, 0, 8 * 60, 13 * 60 + 45, 21 * 60];
-    assert_eq!(minutes.map(weekday), [3, 4, 4, 4, 4]);
-}

@@ -10,13 +10,15 @@
 //!   silence that is observed after it lasts until the next extension.
 //! * Opening the device pets it, so the device is opened only when a pet is allowed.
 
-mod record;
+mod reliance;
 
-pub use record::{DeviceFacts, DeviceKind, Report, Watchdog, failover_wait};
-pub use record::{TIMEOUT_DEFAULT_S, TIMEOUT_MAX_S, TIMEOUT_MIN_S};
+pub use crate::views::watchdog::{DeviceFacts, DeviceKind, Watchdog};
+pub use crate::views::watchdog::{TIMEOUT_DEFAULT_S, TIMEOUT_MAX_S, TIMEOUT_MIN_S};
+pub use reliance::failover_wait;
 
 use crate::Instant;
 use crate::ids::Position;
+use minicbor::{Decode, Encode};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -25,6 +27,20 @@ pub const PET_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A group's name, and the position of its assignment.
 pub type AssignmentId = (String, Position);
+
+/// A node's report about its own watchdog.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
+pub struct Report {
+    /// The [`Watchdog::settings_id`] of the settings that the node used.
+    #[n(0)]
+    pub settings_id: String,
+    /// The device's facts, or why it cannot be armed.
+    #[n(1)]
+    pub check: Result<DeviceFacts, String>,
+    /// A finished test, with the milliseconds until the reset or the reason for its failure.
+    #[n(2)]
+    pub test: Option<(Position, Result<u32, String>)>,
+}
 
 /// What to do with the device.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

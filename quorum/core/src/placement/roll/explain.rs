@@ -1,12 +1,13 @@
 //! Describes the progress of a roll, and predicts the rest of it.
 
+use super::Fault;
 use super::faults::is_out;
 use super::{Coordinator, FAULTS_SHOWN_MAX};
 use crate::database::Database;
 use crate::placement::board::Board;
 use crate::placement::{Clock, Facts, Guards};
-use crate::roll::{Fault, Stage, Turn};
 use crate::views::Node;
+use crate::views::roll::{Stage, Turn};
 use std::collections::BTreeSet;
 
 /// One node's progress.

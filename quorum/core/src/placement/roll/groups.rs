@@ -1,11 +1,12 @@
 //! The effects of a roll on the placement of groups.
 
 use super::AUTHOR;
+use super::Fault;
 use super::jobs::ended_jobs_note;
 use crate::placement::board::{Board, OrderBuilder};
 use crate::placement::group::AssignmentCause;
 use crate::placement::{Obstacle, Order};
-use crate::roll::{Fault, Roll, Stage, Turn};
+use crate::views::roll::{Roll, Stage, Turn};
 use crate::views::{Assignment, Group, Node};
 
 impl<'a> Board<'a> {

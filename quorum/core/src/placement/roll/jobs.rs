@@ -1,7 +1,7 @@
 //! Lets a timer's job finish before the roll moves its group. The next node would not repeat it.
 
 use crate::placement::board::Board;
-use crate::roll::Turn;
+use crate::views::roll::Turn;
 use crate::views::{Group, Node};
 use std::time::Duration;
 

@@ -18,12 +18,13 @@ mod stages;
 
 pub(crate) use explain::faults_to_accept;
 pub use explain::{RollForecast, RollMove, TurnProgress};
+pub use faults::Fault;
 pub(crate) use settling::longest_wait_for_group;
 
 use super::board::Board;
 use super::{Clock, Facts, Guards};
 use crate::database::Database;
-use crate::roll::{Fault, Roll, Stage, Turn};
+use crate::views::roll::{Roll, Stage, Turn};
 use crate::views::{Group, Node, Subset};
 
 /// The component's name in the log.

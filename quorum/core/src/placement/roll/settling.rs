@@ -4,10 +4,11 @@
 //! command has broken, so only a group that runs there shows whether the roll may go on.
 
 use super::Coordinator;
+use super::Fault;
 use crate::placement::board::Board;
 use crate::placement::group::STABLE_AFTER;
 use crate::placement::{Obstacle, candidates::allows_node};
-use crate::roll::{Fault, Turn};
+use crate::views::roll::Turn;
 use crate::views::{Group, Node, Views};
 use std::collections::BTreeSet;
 use std::time::Duration;

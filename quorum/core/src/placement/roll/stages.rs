@@ -1,13 +1,14 @@
 //! The entries that advance, halt and finish a roll.
 
+use super::Fault;
 use super::jobs::ended_jobs_note;
 use super::{AUTHOR, Coordinator, FAULTS_SHOWN_MAX};
 use crate::database::Value;
 use crate::ids::Position;
 use crate::placement::Order;
 use crate::placement::board::Board;
-use crate::roll::{
-    End, Fault, Outcome, ROOT, Reboot, Stage, Turn, begin_stage, roll_key, turn_key,
+use crate::views::roll::{
+    End, Outcome, ROOT, Reboot, Stage, Turn, begin_stage, roll_key, turn_key,
 };
 use crate::views::{Edit, Node, Subset, key, one_line};
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 //! node whose service is down, or no node at all.
 
 use super::Record;
-use crate::data_disks::NodeId;
+use crate::views::data_disks::NodeId;
 use crate::views::{Group, Node};
 use minicbor::{Decode, Encode};
 
@@ -35,7 +35,7 @@ pub(crate) struct Departure {
 }
 
 impl Record {
-    pub(super) fn depart(&mut self, node: &Node, resource: String, origin: Origin) {
+    pub(crate) fn depart(&mut self, node: &Node, resource: String, origin: Origin) {
         if self.has_departure(node, origin) {
             return;
         }
@@ -53,7 +53,7 @@ impl Record {
     }
 
     /// Takes a reported process for the missing guest, unless it is the one that was left behind.
-    pub(super) fn arrive(&mut self, node: &NodeId, resource: &str, id: i32) {
+    pub(crate) fn arrive(&mut self, node: &NodeId, resource: &str, id: i32) {
         for one in self
             .departures
             .iter_mut()
@@ -90,12 +90,4 @@ pub fn is_departure_logged(group: &Group, node: &Node, origin: Origin) -> bool {
 pub fn missing_from(group: &Group) -> Option<&str> {
     let mut all = group.foreign.as_ref()?.departures.iter();
     Some(&all.find(|one| one.is_missing)?.node_name)
-}
-
-pub(crate) fn describe_missing(group: &Group) -> Option<String> {
-    let (name, node) = (&group.name, missing_from(group)?);
-    Some(format!(
-        "a guest of {name} was migrated by hand from {node}, and no node reports it. If it runs \
-         nowhere: qctl group release {name} --node {node} --yes"
-    ))
 }

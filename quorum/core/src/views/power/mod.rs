@@ -1,7 +1,13 @@
 //! A node's power devices and fencing state, as the database records them.
 
-use super::internal::TestResult;
-use super::{Device, Method, SentOff};
+mod device;
+mod sent;
+
+pub(super) use device::check_methods;
+pub use device::{Device, Method};
+pub(crate) use sent::SentOff;
+
+use super::read::{Broken, Reader};
 use crate::ids::Position;
 
 /// A node's power devices and fencing state.
@@ -67,6 +73,17 @@ pub enum Confirmation {
     Operator,
 }
 
+/// How far a method is known to switch its node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TestResult {
+    /// No test is on record. The method is used all the same.
+    Untested,
+    /// The last test switched the node off.
+    Passed,
+    /// The last test failed, or the method is distrusted.
+    Failed,
+}
+
 impl Power {
     /// Returns whether the device's reports count as evidence.
     #[must_use]
@@ -129,4 +146,33 @@ impl Power {
     pub(crate) const fn is_busy(&self) -> bool {
         self.demand.is_some() || self.request.is_some()
     }
+}
+
+pub(super) fn read(read: &Reader<'_>) -> Result<Power, Broken> {
+    // The database numbers methods from 1, as operators do.
+    let index = |field| Ok::<_, Broken>((read.number(field, 0)? as usize).checked_sub(1));
+    let demand = index("off_test")?.map_or(Demand::Fence, |method| Demand::Test { method });
+    let confirmed = read.text("off_confirmed")?.map(|by| match by.as_str() {
+        "operator" => Confirmation::Operator,
+        _ => Confirmation::Device,
+    });
+    let (by_hand, then_on) = (read.flag("off_by_hand")?, index("off_then_on")?);
+    Ok(Power {
+        methods: read.parsed_list("power")?,
+        stays_off: read.text("power_then")?.as_deref() == Some("off"),
+        distrusted: read.list("power_distrusted")?,
+        passed: read.list("power_passed")?,
+        failed: read.list("power_failed")?,
+        sent: read.parsed_list("off_sent")?,
+        is_test_request: read.flag("off_for_test")?,
+        demand: read.flag("off_demand")?.then_some(demand),
+        request: read.position("off")?.map(|opened| FencingRequest {
+            opened,
+            confirmed,
+            by_hand,
+            then_on,
+        }),
+        failure: read.text("off_failure")?,
+        switched_off_ms: read.timestamp_ms("off_ms")?,
+    })
 }

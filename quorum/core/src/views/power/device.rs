@@ -108,7 +108,7 @@ impl Device {
 
     /// Returns how long the agent itself waits for the power to change, or `None` if it never
     /// gives up.
-    pub(super) fn switching_time(&self) -> Option<Duration> {
+    pub(crate) fn switching_time(&self) -> Option<Duration> {
         let seconds = |name: &str| self.option(name)?.parse::<u32>().ok().map(u64::from);
         let timeout = seconds("power_timeout").unwrap_or(match self.agent.as_str() {
             "fence_azure_arm" => 150,

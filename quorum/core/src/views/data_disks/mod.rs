@@ -1,9 +1,15 @@
 //! What the database stores about each data disk.
 
-use super::{Source, Traits, sources_of};
+mod source;
+mod traits;
+
+pub(crate) use source::{GroupDisks, fence_list};
+pub use source::{Source, activates_volumes};
+pub use traits::Traits;
+
+use super::{Broken, Edit, Node, Views, key};
 use crate::database::{Database, Key, Value};
 use crate::ids::Position;
-use crate::views::{Broken, Edit, Group, Node, Views, key};
 use crate::{SharedMap, wire};
 use minicbor::{Decode, Encode};
 use std::collections::{BTreeMap, BTreeSet};
@@ -125,16 +131,6 @@ impl Record {
         views.data_disks.all.get(&key_name(wwid))
     }
 
-    /// Returns the group whose settings still lead to the disk.
-    #[must_use]
-    pub fn user<'a>(&self, views: &'a Views) -> Option<&'a Group> {
-        views.groups.get(&self.group).filter(|group| {
-            let resources = group.resources.values();
-            let mut sources = resources.flat_map(|one| sources_of(views, group, one));
-            sources.any(|source| self.sources.contains(&source))
-        })
-    }
-
     /// Returns what `node` has last reported about its paths.
     #[must_use]
     pub fn reach(&self, node: &Node) -> Reach {
@@ -156,11 +152,11 @@ impl Record {
         }
     }
 
-    pub(super) fn selectors(&self, source: &Source) -> Option<&BTreeSet<String>> {
+    pub(crate) fn selectors(&self, source: &Source) -> Option<&BTreeSet<String>> {
         self.traits.as_ref()?.selectors.get(source)
     }
 
-    pub(super) fn key(&self) -> Key {
+    pub(crate) fn key(&self) -> Key {
         key(&[ROOT, &key_name(&self.disk.wwid)])
     }
 
@@ -248,23 +244,4 @@ pub fn groups_with_changed_records(before: &Views, after: &Views) -> BTreeSet<St
 pub(crate) fn records_with_lost_paths(views: &Views) -> impl Iterator<Item = &Record> {
     let names = views.data_disks.with_lost_paths.keys();
     names.filter_map(|name| views.data_disks.all.get(name))
-}
-
-/// Returns whether resources that are online without holdings rely on reservations of their own.
-/// Those of a group that has only just got its first source do not.
-#[must_use]
-pub fn may_reserve_itself(views: &Views, group: &Group) -> bool {
-    !group.disks.is_strict
-        || records_of(views, &group.name).any(|record| {
-            let mut holders = record.holders.iter();
-            holders.any(|one| record.is_current(views, one))
-        })
-}
-
-/// Returns whether the group has been running with disks since before level 4.
-pub(crate) fn is_legacy_run(views: &Views, group: &str) -> bool {
-    records_of(views, group).any(|record| {
-        let mut holders = record.holders.iter();
-        holders.any(|one| one.is_legacy && record.is_current(views, one))
-    })
 }

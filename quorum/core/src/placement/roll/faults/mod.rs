@@ -1,12 +1,16 @@
 //! Decides whether the cluster can spare a node, and whether a node has returned.
 
+mod kinds;
+
+pub use kinds::Fault;
+
 use super::Coordinator;
 use super::stages::request_hand_over;
 use crate::placement::board::Board;
 use crate::placement::forecast::outcome;
 use crate::placement::group::STABLE_AFTER;
 use crate::placement::{Obstacle, Votes, WhatIf, can_own, may_run};
-use crate::roll::{Fault, Outcome, Stage, Turn, begin_stage};
+use crate::views::roll::{Outcome, Stage, Turn, begin_stage};
 use crate::views::{DiskPlace, Edit, Group, Node};
 use std::collections::{BTreeMap, BTreeSet};
 

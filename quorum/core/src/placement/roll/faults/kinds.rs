@@ -1,6 +1,8 @@
-//! The conditions that hold up a roll.
+//! The kinds of faults that hold up a roll, and which of them an operator has accepted.
 
 use crate::placement::Obstacle;
+use crate::views::Views;
+use crate::views::roll::{Roll, Turn};
 use std::fmt;
 
 /// A reason why a node cannot enter its next stage.
@@ -162,5 +164,27 @@ impl fmt::Display for Fault {
             Self::JobRunning(group) => write!(f, "a timer's job in {group} is running"),
             Self::Check(Some(why)) | Self::Inhibited(why) => f.write_str(why),
         }
+    }
+}
+
+impl Roll {
+    pub(crate) fn accepts(&self, fault: &Fault) -> bool {
+        fault.id().is_some_and(|id| self.accepted.contains(&id))
+    }
+
+    /// Returns whether the operator has accepted that the group is down or failing.
+    pub(crate) fn excuses(&self, group: &str) -> bool {
+        [Fault::GroupDown, Fault::GroupFailing]
+            .iter()
+            .any(|fault| self.accepts(&fault(group.to_owned())))
+    }
+}
+
+impl Views {
+    /// Returns whether a failure of one of the group's resources on `node` would halt a roll.
+    pub(crate) fn failure_halts_roll(&self, group: &str, node: &str) -> bool {
+        let turn = self.nodes.get(node).and_then(|node| node.turn.as_ref());
+        let roll = self.open_roll().filter(|roll| roll.halted.is_none());
+        turn.is_some_and(Turn::is_patched) && roll.is_some_and(|roll| !roll.excuses(group))
     }
 }

@@ -1,8 +1,7 @@
 //! Finds a group's unfenced storage: data that neither a reservation nor replication protects.
 
-use crate::change::type_names::without_stray_suffix;
+use super::{Group, Prefix, Resource, without_stray_suffix};
 use crate::kinds::{Claim, Fencing, TypeFacts};
-use crate::views::{Group, Prefix, Resource};
 use std::fmt;
 use std::net::IpAddr;
 use std::path::Path;
