@@ -71,3 +71,24 @@ pub enum Notice {
     #[n(2)]
     Warning,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{Parameters, restarts};
+    use crate::kinds::NFS;
+
+    #[test]
+    fn only_exports_change_without_a_restart() {
+        let before = [("address", "10.0.0.51/24"), ("mounts", "/srv/f,/srv/g")];
+        let before = Parameters::from(before.map(|(name, value)| (name.into(), value.into())));
+        let with = |name: &str, value: &str| {
+            let mut after = before.clone();
+            after.insert(name.into(), value.into());
+            after
+        };
+        let exported = with("export", "/srv/g:10.0.0.7");
+        assert!(!restarts(NFS.name, &before, &exported));
+        assert!(restarts("address", &before, &exported));
+        assert!(restarts(NFS.name, &before, &with("threads", "4")));
+    }
+}

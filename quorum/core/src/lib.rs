@@ -59,6 +59,7 @@ pub mod secret;
 mod shared;
 mod strays;
 pub mod tenancy;
+mod unit;
 pub mod update;
 pub mod views;
 #[doc(hidden)]

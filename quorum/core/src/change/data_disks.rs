@@ -6,6 +6,16 @@ use crate::data_disks::{Holder, Reach, Update, records_of, sources_of};
 use crate::database::Effect;
 use crate::level::Level;
 use crate::views::{Node, Views, key};
+use crate::wire;
+
+impl Update {
+    /// Returns the verb that requests this change.
+    #[must_use]
+    pub fn to_verb(&self) -> Verb {
+        let update = wire::to_bytes(self);
+        Verb::RecordDataDisks { update }
+    }
+}
 
 impl Validator<'_> {
     pub(super) fn record_data_disks(&self, update: &[u8]) -> Validated {

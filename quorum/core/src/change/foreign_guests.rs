@@ -1,13 +1,23 @@
 //! Records, releases and adopts guests that the cluster did not start: see
 //! [`crate::foreign_guests`].
 
-use super::code;
 use super::moves::release_to;
 use super::validator::{Validated, Validator, refuse};
+use super::{Verb, code};
 use crate::foreign_guests::{Record, Sighting, Update, describe_missing, missing_from};
 use crate::level::Level;
 use crate::placement::State;
 use crate::views::Group;
+use crate::wire;
+
+impl Update {
+    /// Returns the verb that requests this change.
+    #[must_use]
+    pub fn to_verb(&self, group: &str) -> Verb {
+        let (group, update) = (group.to_owned(), wire::to_bytes(self));
+        Verb::RecordForeignGuest { group, update }
+    }
+}
 
 impl Validator<'_> {
     pub(super) fn record_foreign_guest(&self, name: &str, update: &[u8]) -> Validated {

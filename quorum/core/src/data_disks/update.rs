@@ -1,11 +1,9 @@
 //! The changes that nodes request to the records. Each can arrive late or twice.
 
 use super::{Disk, HeldDisk, Holder, NodeId, Reach, Record, is_release_due, records, sources_of};
-use crate::change::Verb;
 use crate::ids::Position;
 use crate::level::Level;
 use crate::views::{Edit, Group, Node, Views, key, one_line};
-use crate::wire;
 use minicbor::{Decode, Encode};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,13 +47,6 @@ pub enum Update {
 }
 
 impl Update {
-    /// Returns the verb that requests this change.
-    #[must_use]
-    pub fn to_verb(&self) -> Verb {
-        let update = wire::to_bytes(self);
-        Verb::RecordDataDisks { update }
-    }
-
     pub(crate) fn apply(&self, views: &Views, edit: &mut Edit<'_>) -> Result<(), String> {
         let find = |wwid| Record::of(views, wwid).cloned().ok_or("unknown data disk");
         match self {

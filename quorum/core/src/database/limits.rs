@@ -47,6 +47,14 @@ pub(crate) fn may_raise_limit(effect: &Effect) -> bool {
     crate::views::is_disk_key(key) || key.as_str() == "cluster/level"
 }
 
+/// Returns whether the effect records unstored files. A full database must accept that, because it
+/// may be the reason.
+pub(crate) fn records_unstored_files(effect: &Effect) -> bool {
+    let (Effect::Set(key, _) | Effect::Delete(key)) = effect;
+    let names = Vec::from_iter(key.names());
+    matches!(names[..], ["groups", _, "resources", _, "unstored"])
+}
+
 /// Returns whether the effect only removes something, or sets a small value with which an operator
 /// stops, drains, holds or fences an existing object. A full database must accept that. Each object
 /// has a fixed number of these values, so they fit into the log's reserve.

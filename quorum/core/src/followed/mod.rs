@@ -22,7 +22,7 @@ pub use sync::{Action, Reading, Request};
 pub use tracker::Tracker;
 pub use update::Update;
 
-use crate::database::{Database, Effect, Value};
+use crate::database::{Database, Value};
 use crate::views::Group;
 
 /// Returns the packed files that the database has for a resource.
@@ -45,12 +45,4 @@ pub fn unstored(group: &Group) -> impl Iterator<Item = (&str, &str)> {
 #[must_use]
 pub fn holder(group: &Group) -> Option<&str> {
     group.node().or(group.last.as_deref())
-}
-
-/// Returns whether the effect records unstored files. A full database must accept that, because it
-/// may be the reason.
-pub(crate) fn records_failure(effect: &Effect) -> bool {
-    let (Effect::Set(key, _) | Effect::Delete(key)) = effect;
-    let names = Vec::from_iter(key.names());
-    matches!(names[..], ["groups", _, "resources", _, "unstored"])
 }

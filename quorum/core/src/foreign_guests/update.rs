@@ -2,11 +2,9 @@
 //! record with its host.
 
 use super::{Image, Origin, Process, Record, Sighting};
-use crate::change::Verb;
 use crate::level::Level;
 use crate::views::data_disks::NodeId;
 use crate::views::{Group, Node, Views};
-use crate::wire;
 use minicbor::{Decode, Encode};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,13 +26,6 @@ pub enum Update {
 }
 
 impl Update {
-    /// Returns the verb that requests this change.
-    #[must_use]
-    pub fn to_verb(&self, group: &str) -> Verb {
-        let (group, update) = (group.to_owned(), wire::to_bytes(self));
-        Verb::RecordForeignGuest { group, update }
-    }
-
     /// Returns the sentence for the events.
     #[must_use]
     pub fn describe(&self, views: &Views, group: &str) -> String {

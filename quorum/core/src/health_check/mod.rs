@@ -17,7 +17,7 @@ pub use crate::views::health_check::{HealthCheck, HttpTarget, Statuses, Target, 
 pub use tally::{Attempt, Tally};
 
 use crate::Instant;
-use crate::resource::Unit;
+use crate::unit::Unit;
 use std::time::Duration;
 
 /// The prefix of an online resource's status message while its check fails.

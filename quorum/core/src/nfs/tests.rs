@@ -1,5 +1,4 @@
-use super::{Export, FACTS, Parameters, Settings};
-use crate::guest::restarts;
+use super::{Export, Parameters, Settings};
 
 fn parameters(more: &[(&str, &str)]) -> Parameters {
     let base = [("address", "10.0.0.51/24"), ("mounts", "/srv/f,/srv/g")];
@@ -94,14 +93,4 @@ fn other_parameters_are_validated() {
     assert!(refusal(&[("version", "3")]).contains("unknown parameter"));
     let short = Settings::parse(&parameters(&[("lease_s", "20")])).unwrap();
     assert_eq!((short.lease_s, short.grace_s), (20, 20));
-}
-
-#[test]
-fn only_exports_change_without_a_restart() {
-    let before = parameters(&[]);
-    let exported = parameters(&[("export", "/srv/g:10.0.0.7")]);
-    assert!(!restarts(FACTS.name, &before, &exported));
-    assert!(restarts("address", &before, &exported));
-    let tuned = parameters(&[("threads", "4")]);
-    assert!(restarts(FACTS.name, &before, &tuned));
 }

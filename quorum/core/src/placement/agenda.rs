@@ -10,7 +10,7 @@
 
 use super::{Facts, needed_for};
 use crate::fencing::FencingMethod;
-use crate::views::{Failback, Group, Subset, Views};
+use crate::views::{Group, Subset, Views, allows_node};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -33,37 +33,6 @@ impl<'a> Scope<'a> {
             .iter()
             .filter_map(|group| views.groups.get(&group.name));
         all.into_iter().flatten().chain(listed)
-    }
-}
-
-impl Group {
-    /// Returns whether neither time nor another group can make an order due for this group.
-    pub(crate) fn is_at_rest(&self) -> bool {
-        let is_changing = self.deleting
-            || self.awaits.is_some()
-            || self.migration.is_some()
-            || self.update.has_turn
-            || self.update.is_outdated;
-        let Some(node) = self.node() else {
-            return !is_changing && !self.wanted;
-        };
-        let is_moving = self.is_released() || self.target.is_some() || self.back.is_some();
-        let is_recovering = self.failed.is_some() || self.mended || self.retries.is_some();
-        let may_return = self.displaced.as_ref().is_some_and(|home| {
-            self.failback != Failback::Never
-                || home == node
-                || self.first_choices().any(|best| best == node)
-        });
-        let follows_groups = !self.with.is_empty()
-            || !self.needs_here.is_empty()
-            || !self.restart_with.is_empty()
-            || self.standby_of.is_some();
-        let follows_data =
-            self.copies.is_some() || self.is_on_quorum_disk() || self.adoption_node().is_some();
-        self.wanted
-            && super::candidates::allows_node(&self.only, node)
-            && !(is_changing || is_moving || is_recovering || may_return)
-            && !(follows_groups || follows_data)
     }
 }
 
@@ -90,7 +59,7 @@ pub(super) fn is_disturbed(views: &Views, seen: &Facts<'_>, name: &str) -> bool 
         || views
             .types
             .values()
-            .any(|kind| !super::candidates::allows_node(&kind.only, name))
+            .any(|kind| !allows_node(&kind.only, name))
         || lacks_fencing(FencingMethod::Watchdog)
         || lacks_fencing(FencingMethod::Power)
 }

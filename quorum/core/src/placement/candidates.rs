@@ -7,7 +7,7 @@ use crate::fencing::FencingMethod;
 use crate::kinds::TypeFacts;
 use crate::level::Level;
 use crate::views::roll::Stage;
-use crate::views::{Group, Node, Resource, Subset, Views};
+use crate::views::{Group, Node, Resource, Subset, Views, allows_node};
 use std::fmt;
 use std::time::Duration;
 
@@ -479,9 +479,4 @@ impl Rank {
             ..Self::default()
         }
     }
-}
-
-/// Returns whether `only` permits `name`. An empty list permits all nodes.
-pub(super) fn allows_node(only: &[String], name: &str) -> bool {
-    only.is_empty() || only.iter().any(|one| one == name)
 }

@@ -26,6 +26,7 @@ mod files;
 mod health_checks;
 mod instances;
 pub mod internal;
+mod monitor;
 mod remark;
 mod reports;
 mod restarts;
@@ -33,10 +34,11 @@ mod run;
 mod situations;
 mod steps;
 mod storage;
-mod unit;
 mod withheld;
 
 pub use crate::compat::reports::{Report, Undrained};
+pub use crate::unit::Unit;
+pub use monitor::{Checks, Found, News, Order, Restart, Spec, State};
 pub(crate) use remark::{JOB_RUNNING, Remark};
 pub(crate) use reports::GroupReport;
 pub use reports::GroupStage;
@@ -44,7 +46,6 @@ pub(crate) use run::{Setback, Situation};
 #[doc(hidden)]
 pub(crate) use storage::CLEANING_UP;
 pub use storage::StorageAccess;
-pub use unit::{Checks, Found, News, Order, Restart, Spec, State, Unit};
 
 use crate::Instant;
 use crate::ids::Position;

@@ -9,7 +9,7 @@
 //! A failure is *excused* if a group that this one needs is down. It is delayed like any other, but
 //! does not count towards the limit.
 
-use super::unit::Restart;
+use super::monitor::Restart;
 use crate::Instant;
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -18,12 +18,11 @@ use super::output::{Caller, End, InvalidRequestReason, Output, Reply, Unknown};
 use super::record::Record;
 use super::replica::{DatabaseReplica, SetAsideReplica};
 use crate::Instant;
-use crate::database::limits::{is_operational, may_raise_limit};
+use crate::database::limits::{is_operational, may_raise_limit, records_unstored_files};
 use crate::database::{
     Answer, Database, Effect, Refusal, ReplyLookup, RequestIdentity, Transaction,
     TransactionPayload,
 };
-use crate::followed::records_failure;
 use crate::ids::{ClusterId, Epoch, NodeNumber, Position};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -236,7 +235,7 @@ impl Ordering {
     fn check_size(&self, effects: Vec<Effect>) -> Result<Vec<Effect>, Refusal> {
         let (before, after) = (self.newest.bytes(), self.newest.bytes_after(&effects));
         let smaller = after <= before && self.guards.stands(Guard::DeletionsAlwaysPass);
-        let must_pass = |effect: &Effect| may_raise_limit(effect) || records_failure(effect);
+        let must_pass = |effect: &Effect| may_raise_limit(effect) || records_unstored_files(effect);
         let is_exempt = smaller || !self.guards.stands(Guard::DatabaseHasABound);
         let operates =
             || after > before && effects.iter().all(|one| is_operational(&self.newest, one));

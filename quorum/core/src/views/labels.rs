@@ -19,6 +19,11 @@ pub fn is_label(entry: &str) -> bool {
     entry.contains(':')
 }
 
+/// Returns whether `only` permits `name`. An empty list permits all nodes.
+pub(crate) fn allows_node(only: &[String], name: &str) -> bool {
+    only.is_empty() || only.iter().any(|one| one == name)
+}
+
 /// Validates a label and returns its key. An error is phrased to follow the setting's name.
 pub(super) fn check_label(label: &str) -> Result<&str, String> {
     let Some((key, value)) = label.split_once(':') else {

@@ -72,6 +72,7 @@ pub(crate) use instances::copied_values;
 pub use instances::{
     CLONE_PARAMETER, InstanceUpdate, Instances, configured_name, instance_name, split_instance_name,
 };
+pub(crate) use labels::allows_node;
 pub use labels::is_label;
 pub use network::{Network, Prefix, Purpose};
 pub use node::Node;

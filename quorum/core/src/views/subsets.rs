@@ -3,7 +3,7 @@
 
 use super::data_disks::activates_volumes;
 use super::index::insert_or_remove;
-use super::{Group, Views};
+use super::{Failback, Group, Views, allows_node};
 use crate::SharedMap;
 use crate::fencing_method::FencingMethod;
 use crate::ids::Position;
@@ -36,6 +36,37 @@ pub enum Subset {
     WithFailures,
     /// The groups that have left their node for the turn of a roll that began with this entry.
     LeftFor(Position),
+}
+
+impl Group {
+    /// Returns whether neither time nor another group can make an order due for this group.
+    pub(crate) fn is_at_rest(&self) -> bool {
+        let is_changing = self.deleting
+            || self.awaits.is_some()
+            || self.migration.is_some()
+            || self.update.has_turn
+            || self.update.is_outdated;
+        let Some(node) = self.node() else {
+            return !is_changing && !self.wanted;
+        };
+        let is_moving = self.is_released() || self.target.is_some() || self.back.is_some();
+        let is_recovering = self.failed.is_some() || self.mended || self.retries.is_some();
+        let may_return = self.displaced.as_ref().is_some_and(|home| {
+            self.failback != Failback::Never
+                || home == node
+                || self.first_choices().any(|best| best == node)
+        });
+        let follows_groups = !self.with.is_empty()
+            || !self.needs_here.is_empty()
+            || !self.restart_with.is_empty()
+            || self.standby_of.is_some();
+        let follows_data =
+            self.copies.is_some() || self.is_on_quorum_disk() || self.adoption_node().is_some();
+        self.wanted
+            && allows_node(&self.only, node)
+            && !(is_changing || is_moving || is_recovering || may_return)
+            && !(follows_groups || follows_data)
+    }
 }
 
 impl Subset {

@@ -5,11 +5,11 @@
 
 use super::Coordinator;
 use super::Fault;
+use crate::placement::Obstacle;
 use crate::placement::board::Board;
 use crate::placement::group::STABLE_AFTER;
-use crate::placement::{Obstacle, candidates::allows_node};
 use crate::views::roll::Turn;
-use crate::views::{Group, Node, Views};
+use crate::views::{Group, Node, Views, allows_node};
 use std::collections::BTreeSet;
 use std::time::Duration;
 

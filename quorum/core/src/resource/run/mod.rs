@@ -15,7 +15,7 @@ pub(crate) use recovery::{Setback, Situation};
 
 use super::Remark;
 use super::restarts::Restarts;
-use super::unit::{Order, Spec, State, Unit};
+use super::{Order, Spec, State, Unit};
 use crate::Instant;
 use crate::compat::remarks::from_worker;
 use crate::guest;

@@ -3,21 +3,10 @@
 use crate::Instant;
 use crate::ids::Position;
 use crate::kinds::{Role, TypeFacts};
+use crate::unit::Unit;
 use minicbor::{Decode, Encode};
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-/// Identifies a resource under one assignment of its group, so that commands and replies for
-/// different assignments are never confused.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Unit {
-    /// The group's name.
-    pub group: String,
-    /// The position of the assignment under which the resource runs.
-    pub assignment: Position,
-    /// The resource's name.
-    pub resource: String,
-}
 
 /// The definition of a resource.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
