@@ -166,3 +166,9 @@ class Site:
         kill([CGROUPS])
         for directory, _, _ in os.walk(CGROUPS, topdown=False):
             os.rmdir(directory)
+
+    def dismantle(self) -> None:
+        """Frees the names of a removed site, so that the lab can build another."""
+        for machine in *self.nodes, self.array:
+            ip([f"link delete {machine.name}", f"netns delete {machine.name}"])
+            shutil.rmtree(machine.directory)
