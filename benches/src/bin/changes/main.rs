@@ -7,7 +7,8 @@
 //! once the previous change is in the on-disk log and all three nodes have applied it. If etcd is
 //! installed, three etcd servers get the same load in the same rounds. etcd replies once a majority
 //! has the change. Each round also measures changes with `at_once`, which do not wait for the other
-//! nodes, and bare flushes of a file.
+//! nodes, and bare flushes of a file. `--previous OTHER` adds a cluster of another `qctl` to these
+//! rounds.
 //!
 //! Two options replace etcd in the comparison. `--disks` compares the single-disk cluster with a
 //! cluster that has three quorum disks. `--beside OTHER` compares it with a cluster that runs
@@ -30,7 +31,7 @@ use etcd::Etcd;
 use series::{Load, Series};
 use std::io::{self, Write, stdout};
 use std::path::PathBuf;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
 /// The loads to measure: number of clients, total changes per round, and keys per change.
 const LOADS: [Load; 3] = [
@@ -49,6 +50,7 @@ struct Arguments {
     parts: bool,
     disks: bool,
     beside: Option<PathBuf>,
+    previous: Option<PathBuf>,
 }
 
 fn parse_arguments() -> Option<Arguments> {
@@ -59,6 +61,7 @@ fn parse_arguments() -> Option<Arguments> {
         parts: false,
         disks: false,
         beside: None,
+        previous: None,
     };
     let mut words = std::env::args().skip(1);
     while let Some(word) = words.next() {
@@ -67,6 +70,9 @@ fn parse_arguments() -> Option<Arguments> {
             "--dir" => found.dir = std::path::absolute(words.next()?).ok()?,
             "--disks" => found.disks = true,
             "--parts" => found.parts = true,
+            "--previous" => {
+                found.previous = Some(PathBuf::from(words.next()?).canonicalize().ok()?);
+            }
             "--rounds" => found.rounds = words.next()?.parse().ok().filter(|rounds| *rounds > 0)?,
             _ if found.program.as_os_str().is_empty() => found.program = word.into(),
             _ => return None,
@@ -78,7 +84,7 @@ fn parse_arguments() -> Option<Arguments> {
 
 fn main() -> ExitCode {
     let Some(arguments) = parse_arguments() else {
-        let usage = "usage: changes QCTL [--dir DIR] [--rounds N] [--parts | --disks | --beside OTHER]\nQCTL is a release build: cargo build --profile bench -p qctl";
+        let usage = "usage: changes QCTL [--dir DIR] [--rounds N] [--parts | --disks | --beside OTHER | --previous OTHER]\nQCTL is a release build: cargo build --profile bench -p qctl";
         return fail(usage);
     };
     match measure(&arguments) {
@@ -123,13 +129,23 @@ fn compare_with_etcd(cluster: &Cluster, arguments: &Arguments) -> io::Result<()>
             "etcd is not installed, so nothing stands beside the cluster"
         )?,
     }
+    let mut previous = None;
+    if let Some(program) = &arguments.previous {
+        let version = Command::new(program).arg("--version").output()?.stdout;
+        let version = String::from_utf8_lossy(&version);
+        writeln!(out, "the previous program is {}", version.trim())?;
+        previous = Some(Cluster::start(program, &arguments.dir, 1)?);
+    }
     let mut flushes = Series::default();
     for load in LOADS {
-        let [mut ours, mut theirs, mut at_once] = <[Series; 3]>::default();
+        let [mut ours, mut theirs, mut at_once, mut earlier] = <[Series; 4]>::default();
         for _ in 0..arguments.rounds {
             flushes.add(file_system::measure_flushes(&arguments.dir)?);
             at_once.add(load.run(|| cluster.at_once_client())?);
             ours.add(load.run(|| cluster.client())?);
+            if let Some(previous) = &previous {
+                earlier.add(load.run(|| previous.client())?);
+            }
             if let Some(etcd) = &etcd {
                 theirs.add(load.run(|| etcd.client())?);
             }
@@ -140,6 +156,9 @@ fn compare_with_etcd(cluster: &Cluster, arguments: &Arguments) -> io::Result<()>
             writeln!(out, "  etcd    {theirs}")?;
         }
         writeln!(out, "  at_once {at_once}")?;
+        if previous.is_some() {
+            writeln!(out, "  earlier {earlier}")?;
+        }
     }
     writeln!(out, "bare writes of 4 KiB\n  flushes {flushes}")
 }
