@@ -77,14 +77,20 @@ def file_system(output: str) -> str:
 
 def changes(output: str) -> str:
     rows = []
-    for found in re.findall(r"(\d+ client.*)" + RATE * 3, output):
-        load, _, ours, our_ms, _, theirs, their_ms, _, at_once, at_once_ms = found
-        row = [load, f"{number(theirs)} ({number(their_ms, 'ms')})"]
-        for rate, ms in (ours, our_ms), (at_once, at_once_ms):
-            row += [f"{number(rate)} ({number(ms, 'ms')})", f"{int(rate) / int(theirs):.1f}"]
-        rows.append(row)
+    for load, *found in re.findall(r"(\d+ client.*)" + RATE * 4, output):
+        names, rates, latencies = found[::3], found[1::3], found[2::3]
+        rate = dict(zip(names, map(int, rates), strict=True))
+        cell = {
+            name: f"{number(rate[name])} ({number(ms, 'ms')})"
+            for name, ms in zip(names, latencies, strict=True)
+        }
+        row = [load, cell["qctl"]]
+        for other in "earlier", "etcd":
+            row += [cell[other], f"{rate['qctl'] / rate[other]:.2f}"]
+        rows.append([*row, cell["at_once"]])
+    previous = find(r"^the previous program is (qctl \S+)", output)[1]
     etcd = "etcd " + find(r"^etcd has version (\S+)", output)[1]
-    head = ["changes/s (latency)", etcd, "qctl", "ratio", "qctl with `at_once`", "ratio"]
+    head = ["changes/s (latency)", "qctl", previous, "ratio", etcd, "ratio", "qctl with `at_once`"]
     _, flushes, flush_ms = find("^bare writes.*" + RATE, output).groups()
     return (
         f"{table(head, rows)}\n\nAll files are on {file_system(output)}, where one thread writes"
@@ -116,7 +122,6 @@ def pacemaker(output: str) -> str:
         PLANNED_MOVE: "downtime of a planned move",
         "all machines start, until the service runs": "all nodes start, until the service runs",
         "an idle machine: memory": "an idle node: memory",
-        "an idle machine: share of one core": "an idle node: share of one core",
     }
     peer = find(r"^Pacemaker [\d.]+, Corosync [\d.]+", output)[0]
     rows = [[label, *pacemaker_row(output, name)] for name, label in labels.items()]
@@ -147,15 +152,70 @@ def changes_headline(output: str) -> str:
     return table([what, "qctl, one quorum disk", "etcd, three logs", "bare flushes"], rows)
 
 
+ROLES = "member", "owner"
+
+
+def idle_records(output: str) -> dict[tuple[str, str], dict[str, Any]]:
+    return {(record["row"], record["system"]): record for record in json_lines(output)}
+
+
+def idle(output: str) -> str:
+    def cell(cost: dict[str, float]) -> str:
+        wake_ups = f" ({number(cost['wake_ups_per_s'])})" if "wake_ups_per_s" in cost else ""
+        return number(cost["cpu_percent"], "%") + wake_ups
+
+    def compared(ours: dict[str, float], theirs: dict[str, float]) -> list[str]:
+        return [cell(theirs), f"{ours['cpu_percent'] / theirs['cpu_percent']:.2f}"]
+
+    records, rows = idle_records(output), []
+    labels = {
+        "three": "3 nodes",
+        "groups": "3 nodes, {groups:,} groups",
+        "nodes": "{nodes} nodes",
+    }
+    pacemaker, floor = records["three", "pacemaker"], records["three", "floor"]
+    for name, label in labels.items():
+        ours, previous = records[name, "qctl"], records[name, "previous"]
+        for role in ROLES:
+            row = [f"{label.format(**ours)}: {role}", cell(ours[role])]
+            row += compared(ours[role], previous[role])
+            if name == "three":
+                row += [*compared(ours[role], pacemaker[role]), cell(floor[role])]
+            else:
+                row += ["–"] * 3
+            rows.append(row)
+    head = ["share of one core (wake-ups/s)", "qctl"]
+    head += [f"qctl {records['three', 'previous']['version']}", "ratio"]
+    head += [f"Pacemaker {pacemaker['version']}", "ratio", "floor"]
+    member, owner = (
+        f"{number(cost['datagrams_sent_per_s'])} datagrams and"
+        f" {number(cost['disk_commands_per_s'])} disk commands"
+        for cost in (records["three", "qctl"][role] for role in ROLES)
+    )
+    traffic = f"Each second, a member of three sends {member},\nand the owner {owner}."
+    return f"{table(head, rows)}\n\n{traffic}"
+
+
+def idle_headline(output: str) -> str:
+    records = idle_records(output)
+    ours, theirs = records["three", "qctl"], records["three", "pacemaker"]
+    labels = {"member": "an ordinary node", "owner": "the node that coordinates the cluster"}
+    rows = [
+        [label, *(number(system[role]["cpu_percent"], "%") for system in (ours, theirs))]
+        for role, label in labels.items()
+    ]
+    return table(["share of one core while idle", "qctl", "Pacemaker"], rows)
+
+
 def nodes(output: str) -> str:
-    costs = {"packets_per_s": "", "cpu_percent": "%", "rss_mb": "MB", "anonymous_mb": "MB"}
-    idle = [
+    costs = {"packets_per_s": "", "rss_mb": "MB", "anonymous_mb": "MB"}
+    rows = [
         [size["nodes"]]
-        + [number(size[role][key], costs[key]) for role in ("member", "owner") for key in costs]
+        + [number(size[role][key], costs[key]) for role in ROLES for key in costs]
         for size in json_lines(output, "idle")
     ]
-    usage = ["CPU", "memory", "private"]
-    return table(["nodes", "member: packets/s", *usage, "owner: packets/s", *usage], idle)
+    usage = ["memory", "private"]
+    return table(["nodes", "member: packets/s", *usage, "owner: packets/s", *usage], rows)
 
 
 def groups(output: str) -> str:
