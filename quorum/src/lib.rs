@@ -86,6 +86,10 @@ pub mod keeper {
 /// [`quorum_resources::kinds`] explains the design.
 #[cfg(feature = "cluster")]
 pub mod kinds {
+    #[doc(hidden)]
+    pub use quorum_resources::kinds::compat::mirror;
+    #[doc(hidden)]
+    pub use quorum_resources::kinds::compat::postgresql;
     #[doc(inline)]
     pub use quorum_resources::kinds::description;
     #[doc(hidden)]
@@ -93,11 +97,7 @@ pub mod kinds {
     #[doc(hidden)]
     pub use quorum_resources::kinds::handed_on;
     #[doc(hidden)]
-    pub use quorum_resources::kinds::mirror;
-    #[doc(hidden)]
     pub use quorum_resources::kinds::ocf;
-    #[doc(hidden)]
-    pub use quorum_resources::kinds::postgresql;
     #[doc(hidden)]
     pub use quorum_resources::kinds::probe;
     #[doc(inline)]

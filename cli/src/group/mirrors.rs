@@ -2,9 +2,9 @@
 
 use crate::client::host::Host;
 use qctl_toolkit::common::exit::Failure;
-use quorum::kinds::mirror;
 use quorum::service::requests::Settings;
-use quorum_core::kinds::TypeFacts;
+use quorum_core::kinds::{MIRROR, TypeFacts};
+use quorum_resources::kinds::internal::existing_parameters;
 use std::collections::BTreeSet;
 
 /// The first minor number to assign. Other users of DRBD start at 0.
@@ -41,7 +41,6 @@ pub(super) fn assign_devices(
             .filter(|one| TypeFacts::of(&one.kind).is_mirrored());
         mirrors.map(move |one| (of.name.as_str(), &one.parameters))
     });
-    let minor_in = |parameters: &Settings| parameters.get("minor")?.parse::<u16>().ok();
     let mut taken: BTreeSet<u16> = known.clone().filter_map(|(_, one)| minor_in(one)).collect();
     let mut mirrors = Vec::new();
     for typed in volumes {
@@ -52,8 +51,7 @@ pub(super) fn assign_devices(
             .filter(|(of, _)| *of == group)
             .map(|(_, one)| one);
         let own = own.find(|one| one.get(name).is_some_and(|known| known == value));
-        let own = own.and_then(|one| Some((one.get("volume")?.clone(), minor_in(one)?)));
-        let (volume, minor) = match (own, adopted) {
+        let (volume, minor) = match (own.and_then(device_in), adopted) {
             (Some(own), _) => own,
             (None, Some(name)) => find_existing_resource(name)?,
             (None, None) => {
@@ -81,6 +79,16 @@ fn find_existing_resource(name: &str) -> Result<(String, u16), Failure> {
             next,
         ));
     }
-    let found = mirror::query_drbd_resource(name).map_err(|why| Failure::usage(why.0, next))?;
-    Ok((found.volume, found.minor))
+    let found =
+        existing_parameters(MIRROR.name, name).map_err(|why| Failure::usage(why.0, next))?;
+    device_in(&found).ok_or_else(|| Failure::usage(format!("{name} has no device"), next))
+}
+
+/// Returns the volume and the minor number in a mirror's parameters.
+fn device_in(parameters: &Settings) -> Option<(String, u16)> {
+    Some((parameters.get("volume")?.clone(), minor_in(parameters)?))
+}
+
+fn minor_in(parameters: &Settings) -> Option<u16> {
+    parameters.get("minor")?.parse().ok()
 }

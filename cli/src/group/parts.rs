@@ -8,10 +8,10 @@ use crate::client::settings::parse_name_value;
 use crate::resource::validate_parameters;
 use qctl_toolkit::common::exit::Failure;
 use quorum::service::requests::{NewResource, Settings};
-use quorum_core::kinds::TypeFacts;
+use quorum_core::kinds::{MIRROR, POSTGRESQL, TypeFacts};
 use quorum_core::resource::internal::{VOLUME_GROUP, activates_volumes, attaches_disks, nfs};
 use quorum_resources::kinds::internal::volume_group_of;
-use quorum_resources::kinds::{COMMAND, address, filesystem, mirror, ocf, postgresql, unit, vm};
+use quorum_resources::kinds::{COMMAND, address, filesystem, ocf, unit, vm};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -243,7 +243,7 @@ impl Parts {
     fn mirror_parts(&self) -> Vec<PlannedResource> {
         let mut parts = Vec::new();
         for (index, (volume, mirror)) in self.volumes.iter().zip(&self.mirrors).enumerate() {
-            let mut below = PlannedResource::new(numbered_name("mirror", index), mirror::TYPE, &[]);
+            let mut below = PlannedResource::new(numbered_name("mirror", index), MIRROR.name, &[]);
             below.parameters.clone_from(&mirror.parameters);
             if !volume.is_mounted() {
                 parts.push(below);
@@ -523,7 +523,7 @@ impl Parts {
         }
         if let Some((data, words)) = self.postgresql.split_first() {
             let mut part =
-                PlannedResource::new("postgresql".into(), postgresql::TYPE, &[("data", data)]);
+                PlannedResource::new("postgresql".into(), POSTGRESQL.name, &[("data", data)]);
             let wrong = |why| Failure::usage(why, "--postgresql /srv/db port=5433");
             for word in words {
                 part.parameters.push(parse_name_value(word).map_err(wrong)?);

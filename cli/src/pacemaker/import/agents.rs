@@ -4,8 +4,10 @@ use super::cib::{Agent, parse_flag};
 use super::draft::{Indexes, Parameters};
 use super::primitive::{Inherited, Translation};
 use qctl_toolkit::common::text_file;
+use quorum_core::kinds::{MIRROR, POSTGRESQL};
+use quorum_resources::kinds::internal::existing_parameters;
 use quorum_resources::kinds::vm::{self, Definition};
-use quorum_resources::kinds::{self, address, handed_on, mirror, ocf, postgresql, unit};
+use quorum_resources::kinds::{self, address, handed_on, ocf, unit};
 use std::path::Path;
 
 /// The agents and services of the distributed lock manager, and those that need it.
@@ -207,21 +209,22 @@ impl Translation<'_> {
             return Err("only the DRBD resources of /etc/drbd.conf can be taken over".to_owned());
         }
         let name = self.take_parameter("drbd_resource").unwrap_or_default();
-        let query = || mirror::query_drbd_resource(&name).map(|one| (one.volume, one.minor));
-        let given = self.draft.drbd.get(&name).cloned();
-        let (volume, minor) = given.map_or_else(query, Ok).map_err(|why| {
+        let query = || existing_parameters(MIRROR.name, &name);
+        let given = self.draft.drbd.get(&name).cloned().map(|(volume, minor)| {
+            Parameters::from([
+                ("volume".into(), volume),
+                ("minor".into(), minor.to_string()),
+            ])
+        });
+        let mut translated = given.map_or_else(query, Ok).map_err(|why| {
             format!("{why}; import on a node that has {name}, or pass --drbd {name}=VOLUME:MINOR")
         })?;
         self.note(format!(
             "{name} must use DRBD 8.4, and be connected, up to date and secondary on both nodes \
              when the file is applied"
         ));
-        let translated = [
-            ("resource".into(), name),
-            ("volume".into(), volume),
-            ("minor".into(), minor.to_string()),
-        ];
-        self.use_built_in_type(mirror::TYPE, translated.into());
+        translated.insert("resource".into(), name);
+        self.use_built_in_type(MIRROR.name, translated);
         Ok(())
     }
 
@@ -264,7 +267,7 @@ impl Translation<'_> {
             "replication becomes synchronous; before you apply the file, stop PostgreSQL and move \
              the standbys' data directories aside",
         );
-        self.use_built_in_type(postgresql::TYPE, translated);
+        self.use_built_in_type(POSTGRESQL.name, translated);
         Ok(())
     }
 

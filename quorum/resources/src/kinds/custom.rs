@@ -4,14 +4,30 @@
 //! treats it as a plain service. A node whose program lacks the type reports a missing
 //! prerequisite, which keeps the group away.
 
-use super::{CheckTrigger, Kind, Outcome, Place, Trouble};
+use super::type_info::{Hooks, ResourceTypeInfo};
+use super::{CheckTrigger, HostFacts, Kind, Outcome, Place, Trouble};
 use quorum_arbiter::host::panics::contain;
+use quorum_core::kinds::TypeFacts;
 use quorum_core::views::check_name;
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
+use std::sync::{LazyLock, OnceLock};
 
 /// The part of a stored type's name before the colon.
-pub(super) const FAMILY: &str = "custom";
+const FAMILY: &str = "custom";
+
+/// The entry for all types of an embedding program. It has the facts of an unknown type.
+pub(super) static DECLARATION: LazyLock<ResourceTypeInfo> = LazyLock::new(|| ResourceTypeInfo {
+    name: FAMILY,
+    facts: TypeFacts::of(FAMILY),
+    host: HostFacts::of(FAMILY),
+    what: "a type of a program that embeds a node, such as custom:shard, with its own parameters",
+    parameters: &[],
+    new: Some(new),
+    hooks: Hooks {
+        check: Some(check),
+        ..Hooks::NONE
+    },
+});
 
 /// Validates a resource's parameters, and creates it without touching the host.
 pub type Constructor = Box<dyn Fn(Place) -> Result<Box<dyn Kind>, Trouble> + Send + Sync>;
@@ -30,11 +46,11 @@ pub fn stored_name(name: &str) -> String {
 }
 
 /// Validates the parameters. A program that lacks the type accepts all of them.
-pub(super) fn check(place: Place) -> Outcome {
+fn check(place: Place) -> Outcome {
     constructor(&place.kind)?.map_or(Ok(()), |new| construct(new, place).map(drop))
 }
 
-pub(super) fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
+fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     let resource = match constructor(&place.kind)? {
         Some(new) => construct(new, place),
         None => Err(Trouble(format!(

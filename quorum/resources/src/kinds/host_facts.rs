@@ -1,8 +1,8 @@
 //! The host-local properties of a resource type: its stop order, its restore order, and how to
-//! check its prerequisites. The table of resource types has the values for each type.
+//! check its prerequisites. Each type's declaration has its values.
 
-use super::{Place, kinds, look_up_type, ocf};
-use quorum_core::kinds::TypeFacts;
+use super::table::declaration_of;
+use super::{Place, look_up_type, ocf};
 use std::path::{Path, PathBuf};
 
 /// How a host handles one resource type. There are no defaults, so each type must state every fact.
@@ -114,12 +114,10 @@ const UNKNOWN_TYPE_FACTS: HostFacts = HostFacts {
 };
 
 impl HostFacts {
-    /// Looks up a type by the rules of [`TypeFacts::of`].
+    /// Looks up a type by the rules of [`quorum_core::kinds::TypeFacts::of`].
     #[must_use]
     pub fn of(kind: &str) -> Self {
-        let name = TypeFacts::of(kind).name;
-        let found = kinds().iter().find(|about| about.name == name);
-        found.map_or(UNKNOWN_TYPE_FACTS, |about| about.host)
+        declaration_of(kind).map_or(UNKNOWN_TYPE_FACTS, |about| about.host)
     }
 }
 

@@ -12,8 +12,9 @@
 //! threads, so these two must not start programs. It calls `clear` in a separate process, similar
 //! to a worker.
 //!
-//! Each module has `pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble>`. This validates
-//! only the parameters and never inspects the host, so the operator gets errors at once.
+//! Each type exports one `DECLARATION`, a [`ResourceTypeInfo`], and `table.rs` lists them. Its
+//! constructor validates only the parameters and never inspects the host, so the operator gets
+//! errors at once.
 //!
 //! Invariants:
 //! * a program that a type starts leads its own process group, because the SIGTERM of a stop is
@@ -22,37 +23,42 @@
 //! * after `silence`, no client can reach the resource on this node;
 //! * after `clear`, nothing of the resource is left on this node, or the error names what is.
 
+pub mod address;
+mod command;
+pub mod compat;
 pub mod custom;
 mod data_disks;
+pub mod description;
+mod faults;
 pub mod filesystem;
+pub mod handed_on;
 mod host_facts;
 pub mod internal;
-mod table;
-pub mod unit;
-pub mod vm;
-mod volume_group;
-pub mod worker;
-
-pub use host_facts::{HostFacts, Prerequisite, prerequisite_dirs};
-pub(crate) use host_facts::{RestoreStage, ShutdownStage};
-pub use table::{
-    COMMAND, ParameterInfo, ResourceTypeInfo, argv, check, kinds, look_up_type, notifies, open,
-};
-pub mod address;
-pub mod description;
-pub mod handed_on;
-pub mod mirror;
+mod mirror;
 mod nfs;
 mod note;
 pub mod ocf;
 mod poll_timeout;
-pub mod postgresql;
+mod postgresql;
 pub mod probe;
 pub mod program;
 mod rehearsal;
 mod spelling;
 pub mod standby;
 mod subprocess;
+mod table;
+mod type_info;
+pub mod unit;
+mod updates;
+pub mod vm;
+mod volume_group;
+pub mod worker;
+
+pub use command::{COMMAND, argv, notifies};
+pub use host_facts::{HostFacts, Prerequisite, prerequisite_dirs};
+pub(crate) use host_facts::{RestoreStage, ShutdownStage};
+pub use table::{check, kinds, look_up_type, open};
+pub use type_info::{ParameterInfo, ResourceTypeInfo};
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

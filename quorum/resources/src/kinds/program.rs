@@ -4,9 +4,10 @@
 //! `docs/resources/own-types.md` specifies the contract, and `examples/` has a type in Python and one in
 //! Rust. The program need not link any qctl code.
 
+mod declaration;
 mod standby;
 
-pub(super) use standby::new_standby;
+pub(super) use declaration::DECLARATION;
 
 use super::description::{Description, Parameter, RequiredFile};
 use super::handed_on::{Delegation, detect_in_program};

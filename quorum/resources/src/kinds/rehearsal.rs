@@ -5,9 +5,10 @@
 //! servers and guests begin their start with `fits`, and replicated types run on their standbys.
 
 use super::filesystem::driver::is_installed;
-use super::{Outcome, Place, Trouble, argv, data_disks, filesystem, ocf, unit};
+use super::table::declaration_of;
+use super::{Outcome, Place, Trouble, data_disks};
 use crate::check_program::locate;
-use quorum_core::kinds::{self, TypeFacts};
+use quorum_core::kinds::TypeFacts;
 use quorum_core::resource::internal::{activates_volumes, sources_of};
 use quorum_core::views::{Group, Resource, Views};
 use std::path::Path;
@@ -68,37 +69,8 @@ pub fn rehearse(views: &Views, place: &Place) -> Result<(), Finding> {
     disks.chain(host).min().map_or(Ok(()), Err)
 }
 
-type HostCheck = fn(&Rehearsal<'_>) -> Outcome;
-
-fn host_check(kind: &str) -> Option<HostCheck> {
-    let checks: [(TypeFacts, HostCheck); 6] = [
-        (kinds::COMMAND, check_command),
-        (kinds::PROGRAM, check_own_type),
-        (kinds::OCF, ocf::rehearsal::rehearse),
-        (kinds::FILESYSTEM, filesystem::rehearsal::rehearse),
-        (kinds::UNIT, unit::rehearsal::rehearse),
-        (kinds::TIMER, unit::rehearsal::rehearse),
-    ];
-    let name = TypeFacts::of(kind).name;
-    checks
-        .into_iter()
-        .find_map(|(facts, check)| (facts.name == name).then_some(check))
-}
-
-fn check_command(of: &Rehearsal<'_>) -> Outcome {
-    let words = argv(&of.place.parameters).unwrap_or_default();
-    words
-        .first()
-        .map_or(Ok(()), |program| of.require_program(program))
-}
-
-/// The service skips `fits` for a type whose dependencies may provide its files.
-fn check_own_type(of: &Rehearsal<'_>) -> Outcome {
-    if of.is_above_volume() {
-        check_command(of)
-    } else {
-        Ok(())
-    }
+fn host_check(kind: &str) -> Option<fn(&Rehearsal<'_>) -> Outcome> {
+    declaration_of(kind)?.hooks.rehearse
 }
 
 impl Rehearsal<'_> {

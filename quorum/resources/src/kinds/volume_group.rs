@@ -3,7 +3,10 @@
 //! The service has reserved all physical volumes and removed old mappings before this starts. The
 //! system ID only guards against mistakes, and is never the fence.
 
+mod declaration;
 pub(super) mod rehearsal;
+
+pub(super) use declaration::DECLARATION;
 
 use super::data_disks::mappings::{mappings_of, remove_all, volumes_with_uuid};
 use super::data_disks::scan::Devices;
@@ -27,7 +30,7 @@ struct VolumeGroup {
 }
 
 /// Creates the resource from the parameters `name` and `uuid`.
-pub(super) fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
+fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     let name = place.parameters.get("name").cloned().unwrap_or_default();
     let known = ["name", "uuid"];
     if let Some(other) = place

@@ -69,9 +69,8 @@ impl Resources {
         self.follower.invalidate();
         let (node, groups) = (cx.name_of(cx.me), &cx.node.views().groups);
         if let Err(why) = self.parameter_updates.publish(&cx.seat.name, &node, groups) {
-            let why = format!("cannot pass changed exports to an NFS server: {why}");
             cx.journal
-                .log_event(event_text::trouble_event("monitor", why));
+                .log_event(event_text::trouble_event("monitor", why.0));
         }
         if let Err(why) = self
             .held

@@ -5,7 +5,7 @@ use crate::base::node_faults::{NodeFault, Reporter};
 use quorum_arbiter::host::now;
 use quorum_core::views::Group;
 use quorum_core::{Instant, SharedMap};
-use quorum_resources::kinds::internal::{has_probe, nfs_faults};
+use quorum_resources::kinds::internal::{has_probe, type_faults};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -32,9 +32,9 @@ impl TypeProbes {
         self.follow_groups(cx);
         if self.next_deadline().is_some_and(|due| now() >= due) {
             self.next_check = now() + INTERVAL;
-            let faults = nfs_faults(&cx.seat.name);
+            let faults = type_faults(&cx.seat.name);
             self.is_clear = faults.is_empty();
-            let faults = faults.into_iter().map(NodeFault::Nfs);
+            let faults = faults.into_iter().map(NodeFault::ResourceType);
             cx.node_faults.set(Reporter::ResourceTypes, faults);
         }
     }

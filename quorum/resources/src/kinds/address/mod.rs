@@ -27,6 +27,7 @@
 
 mod changes;
 mod conflict;
+mod declaration;
 mod foreign;
 mod frames;
 mod guardian;
@@ -40,6 +41,8 @@ mod network;
 pub mod on_host;
 #[doc(hidden)]
 pub mod references;
+
+pub(super) use declaration::DECLARATION;
 
 use super::note::{self, Note, Stage};
 use super::{CheckTrigger, Kind, Outcome, Place, Trouble, spelling};

@@ -29,6 +29,7 @@
 //! * a disk that something else uses on this host is not changed, and its users are not killed;
 //! * a disk with any content is never formatted, nor is any disk after the first mount.
 
+mod declaration;
 pub(super) mod driver;
 pub(super) mod fence;
 mod format;
@@ -47,6 +48,7 @@ mod settings;
 mod unmount;
 mod users;
 
+pub(super) use declaration::DECLARATION;
 pub(super) use reserved::{ReservationSupport, ReservedDisk};
 
 use super::note::{self, Note, Stage};

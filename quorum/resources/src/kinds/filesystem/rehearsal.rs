@@ -7,7 +7,7 @@ use super::{COMMAND_TIMEOUT, FileSystem, mount};
 use crate::kinds::rehearsal::{Rehearsal, require_tool};
 use crate::kinds::{Outcome, Trouble};
 
-pub(in crate::kinds) fn rehearse(of: &Rehearsal<'_>) -> Outcome {
+pub(super) fn rehearse(of: &Rehearsal<'_>) -> Outcome {
     let resource = FileSystem::new(of.place.clone())?;
     let FileSystem { settings, note, .. } = &resource;
     require_tool("mount")?;

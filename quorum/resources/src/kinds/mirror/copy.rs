@@ -37,10 +37,7 @@ const VOLUME_REREAD_INTERVAL: Duration = Duration::from_secs(5);
 /// The link name for a peer that is no longer a node of the group.
 const FORMER_PEER: &str = "its former peer";
 
-pub(in crate::kinds) fn new_standby(
-    place: Place,
-    notes: PathBuf,
-) -> Result<Box<dyn Standby>, Trouble> {
+pub(super) fn new_standby(place: Place, notes: PathBuf) -> Result<Box<dyn Standby>, Trouble> {
     Ok(Box::new(MirrorCopy {
         device: Device::new(&Settings::new(&place)?, shared_directory(&place)?),
         failed: notes.join("failed"),

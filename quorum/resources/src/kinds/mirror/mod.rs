@@ -2,6 +2,7 @@
 //!
 //! | file | what it does |
 //! |---|---|
+//! | `declaration` | what the rest of the program knows of this type |
 //! | `settings` | the parameters |
 //! | `state` | what the kernel reports |
 //! | `device` | the calls of `drbdsetup` and `drbdmeta`, and the handlers that the kernel calls |
@@ -19,13 +20,13 @@
 
 mod attempts;
 mod copy;
+mod declaration;
 mod device;
 mod settings;
 mod state;
 mod volume;
 
-pub(super) use copy::new_standby;
-pub(super) use volume::survey;
+pub(super) use declaration::DECLARATION;
 pub use volume::{ExistingDrbdResource, query_drbd_resource};
 
 use super::standby::{gate, shared_directory};
@@ -34,8 +35,6 @@ use device::Device;
 use settings::Settings;
 use state::LocalDiskState;
 use std::time::{Duration, Instant};
-
-crate::compat::aliases!(kinds::mirror);
 
 /// The name of this resource type.
 pub const TYPE: &str = quorum_core::kinds::MIRROR.name;

@@ -113,7 +113,7 @@ pub(super) fn check_usable(settings: &Settings) -> Outcome {
     }
 }
 
-pub(in crate::kinds) fn survey(place: &Place) -> Result<Survey, Trouble> {
+pub(super) fn survey(place: &Place) -> Result<Survey, Trouble> {
     let settings = Settings::new(place)?;
     check_usable(&settings)?;
     let Settings {

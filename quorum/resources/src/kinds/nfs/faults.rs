@@ -3,7 +3,9 @@
 
 use super::about;
 use crate::kinds::Place;
+use crate::kinds::faults::Fault;
 use quorum_arbiter::host::confined_runtime_dir;
+use quorum_core::internal::Kind;
 use scsi::internal::files::{create_dirs, write_public};
 use serde::{Deserialize, Serialize};
 use std::fs;
@@ -13,7 +15,7 @@ use std::path::PathBuf;
 /// What is wrong with an NFS server that still serves.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "symptom", rename_all = "kebab-case")]
-pub enum NfsSymptom {
+pub(super) enum NfsSymptom {
     /// Clients cannot use one of the exports.
     NotExported {
         /// The export's directory.
@@ -40,14 +42,14 @@ pub enum NfsSymptom {
 
 /// A symptom, and the server that has it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct NfsFault {
+pub(super) struct NfsFault {
     /// The server's group.
-    pub group: String,
+    group: String,
     /// The server's name in that group.
-    pub resource: String,
+    resource: String,
     /// What is wrong.
     #[serde(flatten)]
-    pub symptom: NfsSymptom,
+    symptom: NfsSymptom,
 }
 
 fn directory(cluster: &str) -> PathBuf {
@@ -76,13 +78,59 @@ pub(super) fn publish(place: &Place, symptoms: &[NfsSymptom]) -> io::Result<()> 
         .map_err(about(path.display()))
 }
 
-/// Returns the faults of this node's NFS servers, in a stable order.
-#[must_use]
-pub fn nfs_faults(cluster: &str) -> Vec<NfsFault> {
-    let files = fs::read_dir(directory(cluster)).into_iter().flatten();
-    let mut paths = Vec::from_iter(files.flatten().map(|file| file.path()));
-    paths.retain(|path| path.extension().is_some_and(|ending| ending == "json"));
-    paths.sort();
-    let read = |path| serde_json::from_slice::<Vec<_>>(&fs::read(path).ok()?).ok();
-    paths.iter().filter_map(read).flatten().collect()
+impl Fault for NfsFault {
+    fn find(cluster: &str) -> Vec<Self> {
+        let files = fs::read_dir(directory(cluster)).into_iter().flatten();
+        let mut paths = Vec::from_iter(files.flatten().map(|file| file.path()));
+        paths.retain(|path| path.extension().is_some_and(|ending| ending == "json"));
+        paths.sort();
+        let read = |path| serde_json::from_slice::<Vec<_>>(&fs::read(path).ok()?).ok();
+        paths.iter().filter_map(read).flatten().collect()
+    }
+
+    fn kind(&self) -> Kind {
+        Kind::NfsFault
+    }
+
+    fn describe(&self, node: &str) -> String {
+        let server = format!("{}.{} on {node}", self.group, self.resource);
+        match &self.symptom {
+            NfsSymptom::NotExported { path, why } => {
+                format!(
+                    "{} is not exported by {server}, because {why}",
+                    path.display()
+                )
+            }
+            NfsSymptom::ExportReplaced { path } => format!(
+                "{} was replaced or deleted, and {server} still exports the old directory",
+                path.display()
+            ),
+            NfsSymptom::RecordsReplaced { path } => format!(
+                "{} was replaced or deleted, so the clients of {server} may lose their locks at \
+                 its next start",
+                path.display()
+            ),
+            NfsSymptom::Full { path } => format!(
+                "{} is full, so the clients of {server} may lose their locks in a failover",
+                path.display()
+            ),
+        }
+    }
+
+    fn next_step(&self, node: &str) -> String {
+        match self.symptom {
+            NfsSymptom::NotExported { .. } => format!(
+                "repair that on {node}, or change the export with qctl resource set {}.{}",
+                self.group, self.resource
+            ),
+            NfsSymptom::ExportReplaced { .. } => {
+                "move it back, or remove the export and add it again".to_owned()
+            }
+            NfsSymptom::RecordsReplaced { .. } => format!(
+                "move it back, or run qctl group restart {} while no client holds a lock",
+                self.group
+            ),
+            NfsSymptom::Full { .. } => "delete files there, or enlarge it".to_owned(),
+        }
+    }
 }

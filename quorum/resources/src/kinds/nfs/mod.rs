@@ -15,6 +15,7 @@
 //!
 //! | file | purpose |
 //! |---|---|
+//! | `declaration` | what the rest of the program knows of this type |
 //! | `prerequisites` | the modules and programs that a node needs |
 //! | `sandbox` | the server's mount and UTS namespaces |
 //! | `daemon` | `nfsdcld` and `rpc.mountd` |
@@ -27,31 +28,34 @@
 
 mod client;
 mod daemon;
+mod declaration;
 mod exports;
-pub(super) mod faults;
+mod faults;
 mod nfsd;
 mod prerequisites;
 mod reserve;
 mod rpc;
 mod sandbox;
-pub(super) mod updates;
+mod updates;
+
+pub(super) use declaration::DECLARATION;
 
 use super::address::IsolatedAddress;
-use super::{CheckTrigger, Kind, Outcome, Place, Trouble, look_up_type, spelling};
+use super::{CheckTrigger, Kind, Outcome, Place, Trouble, spelling};
 use daemon::Daemon;
 use exports::Tree;
 use faults::NfsSymptom;
 use nfsd::Grace;
 use quorum_arbiter::host::confined_runtime_dir;
-use quorum_core::resource::internal::nfs::{EXPORT_PREFIX, FACTS, Settings};
+use quorum_core::resource::internal::nfs::{EXPORT_PREFIX, Settings};
 use sandbox::Sandbox;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(super) fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
-    let known = look_up_type(FACTS.name)?.parameters;
+fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
+    let known = DECLARATION.parameters;
     let known = Vec::from_iter(known.iter().map(|one| one.name));
     let is_known = |name: &&String| name.starts_with(EXPORT_PREFIX) || known.contains(&&name[..]);
     if let Some(name) = place.parameters.keys().find(|name| !is_known(name)) {

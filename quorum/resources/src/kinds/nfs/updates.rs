@@ -2,14 +2,12 @@
 //! its start. The service writes one file for each of its node's servers.
 
 use super::about;
-use crate::kinds::{CheckTrigger, Place};
+use crate::kinds::{CheckTrigger, Outcome, Place, Trouble};
 use nix::errno::Errno;
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 use quorum_arbiter::host::confined_runtime_dir;
 use quorum_arbiter::internal::threads;
-use quorum_core::SharedMap;
-use quorum_core::resource::internal::nfs::{Export, Settings, is_server};
-use quorum_core::views::Group;
+use quorum_core::resource::internal::nfs::{Export, Settings};
 use scsi::internal::files::{create_dirs, write_public};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -23,49 +21,31 @@ struct Update {
     parameters: BTreeMap<String, String>,
 }
 
-/// The service's end.
-#[derive(Debug, Default)]
-pub struct ParameterUpdates {
-    /// The groups at the last successful call.
-    known: SharedMap<String, Group>,
+/// Writes the file of a server. This is the service's end.
+pub(super) fn publish(place: &Place) -> Outcome {
+    let cannot = |why| {
+        Trouble(format!(
+            "cannot pass changed exports to an NFS server: {why}"
+        ))
+    };
+    write(place).map_err(cannot)
 }
 
-impl ParameterUpdates {
-    /// Writes the files of the changed groups that are assigned to `node`.
-    ///
-    /// # Errors
-    /// Fails if a file cannot be written. The next call tries again.
-    pub fn publish(
-        &mut self,
-        cluster: &str,
-        node: &str,
-        groups: &SharedMap<String, Group>,
-    ) -> io::Result<()> {
-        let changed = groups.changed_since(&self.known).into_iter();
-        for group in changed.filter_map(|name| groups.get(name)) {
-            let Some(assignment) = group.assignment.as_ref().filter(|one| one.node == node) else {
-                continue;
-            };
-            for server in group.resources.values().filter(|one| is_server(&one.kind)) {
-                let update = serde_json::to_vec(&Update {
-                    assignment: assignment.at.to_string(),
-                    parameters: server.parameters.clone(),
-                })?;
-                let directory = directory(cluster, &group.name);
-                let (path, new) = (directory.join(&server.name), directory.join(".new"));
-                let written = create_dirs(&directory)
-                    .and_then(|()| write_public(&new, update))
-                    .and_then(|()| fs::rename(&new, &path));
-                if written.is_err() {
-                    // A restarted worker must not return to older exports.
-                    let _absent = fs::remove_file(&path);
-                }
-                written.map_err(about(path.display()))?;
-            }
-        }
-        self.known = groups.clone();
-        Ok(())
+fn write(place: &Place) -> io::Result<()> {
+    let update = serde_json::to_vec(&Update {
+        assignment: place.assignment.clone(),
+        parameters: place.parameters.clone(),
+    })?;
+    let directory = directory(&place.cluster, &place.group);
+    let (path, new) = (directory.join(&place.resource), directory.join(".new"));
+    let written = create_dirs(&directory)
+        .and_then(|()| write_public(&new, update))
+        .and_then(|()| fs::rename(&new, &path));
+    if written.is_err() {
+        // A restarted worker must not return to older exports.
+        let _absent = fs::remove_file(&path);
     }
+    written.map_err(about(path.display()))
 }
 
 fn directory(cluster: &str, group: &str) -> PathBuf {

@@ -19,14 +19,15 @@
 //! itself, and likewise pauses a Xen domain. It never invokes an agent while the group is frozen.
 
 mod agent;
+mod declaration;
 pub(super) mod external;
 mod meta_data;
 mod redis;
-pub(super) mod rehearsal;
+mod rehearsal;
 mod standby;
 mod xen;
 
-pub(super) use standby::new_standby;
+pub(super) use declaration::DECLARATION;
 
 use super::address::ForeignAddress;
 use super::data_disks::zfs::export_when_idle;

@@ -11,7 +11,7 @@ use std::path::Path;
 
 const ACTION: &str = "validate-all";
 
-pub(in crate::kinds) fn rehearse(of: &Rehearsal<'_>) -> Outcome {
+pub(super) fn rehearse(of: &Rehearsal<'_>) -> Outcome {
     let Rehearsal {
         place, resource, ..
     } = of;

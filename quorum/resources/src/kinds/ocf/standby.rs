@@ -27,10 +27,7 @@ use std::time::{Duration, Instant};
 const PACEMAKER_TOOLS: [&str; 4] = ["crm_attribute", "crm_master", "crm_mon", "cibadmin"];
 const MONITOR_EVERY: Duration = Duration::from_secs(5);
 
-pub(in crate::kinds) fn new_standby(
-    place: Place,
-    notes: &Path,
-) -> Result<Box<dyn Standby>, Trouble> {
+pub(super) fn new_standby(place: Place, notes: &Path) -> Result<Box<dyn Standby>, Trouble> {
     let folder = shared_directory(&place)?.to_owned();
     // Programs cannot be run from /run on most hosts.
     let tools = notes.join("tools");

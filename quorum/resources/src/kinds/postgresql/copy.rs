@@ -30,10 +30,7 @@ use std::time::Duration;
 /// Timeout for cleanly stopping a server that the cluster did not start.
 const FOREIGN_STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(in crate::kinds) fn new_standby(
-    place: Place,
-    notes: PathBuf,
-) -> Result<Box<dyn Standby>, Trouble> {
+pub(super) fn new_standby(place: Place, notes: PathBuf) -> Result<Box<dyn Standby>, Trouble> {
     Ok(Box::new(DatabaseCopy {
         server: Server::new(&Settings::new(&place)?, shared_directory(&place)?)?,
         resource: place.resource,
@@ -49,7 +46,7 @@ pub(in crate::kinds) fn new_standby(
     }))
 }
 
-pub(in crate::kinds) fn survey(place: &Place) -> Result<Survey, Trouble> {
+pub(super) fn survey(place: &Place) -> Result<Survey, Trouble> {
     let settings = Settings::new(place)?;
     settings.bin_directory()?;
     let server = Server::new(&settings, Path::new("/"))?;

@@ -3,6 +3,7 @@
 //!
 //! | file | purpose |
 //! |---|---|
+//! | `declaration` | what the rest of the program knows of this type |
 //! | `settings` | the parameters, and where the programs are |
 //! | `config`, `setup` | the administrator's configuration, and the one derived from it |
 //! | `server`, `session` | starting, stopping and querying one server |
@@ -29,6 +30,7 @@ mod archive;
 mod audit;
 mod config;
 mod copy;
+mod declaration;
 mod following;
 mod history;
 mod layout;
@@ -45,7 +47,7 @@ mod setup;
 mod slots;
 mod wal;
 
-pub(super) use copy::{new_standby, survey};
+pub(super) use declaration::DECLARATION;
 
 use super::{Kind, Place, Trouble};
 

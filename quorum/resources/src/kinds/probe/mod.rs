@@ -5,7 +5,10 @@
 //! the worker is frozen. The monitor process therefore duplicates the socket and shuts it down,
 //! which resets every connection. To restore the port, the monitor listens on the socket again.
 
+mod declaration;
 mod responder;
+
+pub(super) use declaration::DECLARATION;
 
 use super::note::{Note, Stage};
 use super::{Kind, Outcome, Place, Trouble, spelling};

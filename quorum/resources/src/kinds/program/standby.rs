@@ -46,7 +46,7 @@ enum Other {
     Current,
 }
 
-pub(in crate::kinds) fn new_standby(place: Place) -> Result<Box<dyn Standby>, Trouble> {
+pub(super) fn new_standby(place: Place) -> Result<Box<dyn Standby>, Trouble> {
     Ok(Box::new(Program::new(place)?))
 }
 

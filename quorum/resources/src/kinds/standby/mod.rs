@@ -15,7 +15,8 @@ pub mod files;
 pub mod gate;
 pub(super) mod tool;
 
-use super::{Outcome, Place, Trouble, mirror, ocf, postgresql, program};
+use super::table::declaration_of;
+use super::{Outcome, Place, Trouble};
 use quorum_core::copies::internal::Content;
 use quorum_core::copies::{Data, Lineage, Link, Mark};
 use quorum_core::views::Resource;
@@ -351,21 +352,15 @@ pub fn take_standbys_flag(parameters: &mut BTreeMap<String, String>) -> bool {
 /// Creates the standby implementation of a replicated resource. `notes` is its private state
 /// directory, which survives a reboot.
 pub fn open(place: Place, notes: PathBuf) -> Result<Box<dyn Standby>, Trouble> {
-    match place.kind.as_str() {
-        "mirror" => mirror::new_standby(place, notes),
-        "postgresql" => postgresql::new_standby(place, notes),
-        "program" => program::new_standby(place),
-        _ => ocf::new_standby(place, &notes),
-    }
+    let new = declaration_of(&place.kind).and_then(|about| about.hooks.standby);
+    let missing = || Trouble(format!("a resource of type {} has no standby", place.kind));
+    new.ok_or_else(missing)?(place, notes)
 }
 
 /// Inspects the location of a new copy without changing anything.
 pub fn survey(place: &Place) -> Survey {
-    let found = match place.kind.as_str() {
-        "mirror" => mirror::survey(place),
-        "postgresql" => postgresql::survey(place),
-        _ => Ok(Survey::default()),
-    };
+    let inspect = declaration_of(&place.kind).and_then(|about| about.hooks.survey);
+    let found = inspect.map_or_else(|| Ok(Survey::default()), |inspect| inspect(place));
     found.unwrap_or_else(|Trouble(why)| Survey {
         refusal: Some(why),
         ..Survey::default()

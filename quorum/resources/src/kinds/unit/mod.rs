@@ -28,21 +28,23 @@
 
 mod adopt;
 mod boot;
+mod declaration;
 mod drop_in;
 mod freeze;
 mod log;
 mod name;
 mod part;
-pub(super) mod rehearsal;
+mod rehearsal;
 mod reload;
 mod scope;
 pub(super) mod stray;
 mod systemd;
-pub(super) mod timer;
+mod timer;
 mod watch;
 
 pub use adopt::detect_delegation;
 pub use adopt::{adopt, exists, is_enabled, release};
+pub(super) use declaration::{DECLARATION, TIMER_DECLARATION};
 pub use name::full_service_name;
 pub use reload::reload;
 pub use stray::stop_stray_service;

@@ -21,7 +21,7 @@ const SANDBOXES: [&str; 6] = [
     "DynamicUser",
 ];
 
-pub(in crate::kinds) fn rehearse(of: &Rehearsal<'_>) -> Outcome {
+pub(super) fn rehearse(of: &Rehearsal<'_>) -> Outcome {
     let parameters = &of.place.parameters;
     let name = if TypeFacts::of(&of.place.kind).is_timer() {
         TimerUnits::of(parameters)?.service

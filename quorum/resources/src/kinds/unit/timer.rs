@@ -153,7 +153,7 @@ struct Timer {
     late_start_guard: Option<LateStartGuard>,
 }
 
-pub(crate) fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
+pub(super) fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     let TimerUnits { timer, service } = TimerUnits::of(&place.parameters)?;
     Ok(Box::new(Timer {
         job: Service::new(service, Some(timer.clone()), place),

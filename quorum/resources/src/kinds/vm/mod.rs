@@ -35,6 +35,7 @@
 mod briefing;
 mod census;
 mod conflicts;
+mod declaration;
 mod definition;
 mod departure;
 mod fence;
@@ -65,6 +66,7 @@ mod xml;
 pub use crate::compat::texts::MOVED_LIVE;
 pub use census::GuestUuidCache;
 pub use conflicts::{ImageOwners, check_not_outdated};
+pub(super) use declaration::DECLARATION;
 pub use definition::Definition;
 pub use departure::stop_tracking;
 pub use fence::ClaimedDisks;
@@ -213,7 +215,7 @@ pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
 }
 
 /// Validates the parameters of a new guest against the rules common to all qctl versions.
-pub(super) fn check(parameters: &Parameters) -> Outcome {
+fn check(parameters: &Parameters) -> Outcome {
     let mut hazards = Settings::new(parameters)?.hazards().into_iter();
     hazards
         .find(|one| one.is_fault)

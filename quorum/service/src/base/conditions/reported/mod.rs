@@ -5,9 +5,9 @@ pub(crate) mod data_path;
 pub(crate) mod followed;
 pub(crate) mod host_rule;
 pub(crate) mod log_damage;
-mod nfs;
 pub(crate) mod overdue;
 pub(crate) mod quorum_disk;
+mod resource_type;
 pub(crate) mod standby;
 pub(crate) mod stray;
 pub(crate) mod teardown;
@@ -15,7 +15,7 @@ pub(crate) mod teardown;
 use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
 use quorum_core::internal::{Kind, Probe};
-use quorum_resources::kinds::internal::NfsFault;
+use quorum_resources::kinds::internal::TypeFault;
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// A part of the service that reports faults.
@@ -48,14 +48,16 @@ pub(crate) enum NodeFault {
     Stray(stray::Fault),
     HostRule(host_rule::Fault),
     Teardown(teardown::Fault),
-    Nfs(NfsFault),
     Overdue(overdue::Fault),
     /// A fault that a later version reports.
     Unknown,
+    /// A fault whose `reason` is the name of the resource type that found it.
+    #[serde(untagged)]
+    ResourceType(TypeFault),
 }
 
 impl NodeFault {
-    pub(crate) const fn kind(&self) -> Kind {
+    pub(crate) fn kind(&self) -> Kind {
         match self {
             Self::QuorumDisk(_) => Kind::QuorumDiskPath,
             Self::LogDamage(_) => Kind::LogDamaged,
@@ -66,7 +68,7 @@ impl NodeFault {
             Self::Stray(_) => Kind::Stray,
             Self::HostRule(_) => Kind::HostRule,
             Self::Teardown(_) => Kind::TeardownFailed,
-            Self::Nfs(_) => Kind::NfsFault,
+            Self::ResourceType(fault) => fault.kind(),
             Self::Overdue(fault) => fault.probe.declaration().kind,
             Self::Unknown => Kind::Unrecognized,
         }
@@ -83,7 +85,7 @@ impl NodeFault {
             Self::Stray(fault) => fault,
             Self::HostRule(fault) => fault,
             Self::Teardown(fault) => fault,
-            Self::Nfs(fault) => fault,
+            Self::ResourceType(fault) => fault,
             Self::Overdue(fault) => fault,
             Self::Unknown => &Unknown,
         }
@@ -99,7 +101,7 @@ impl NodeFault {
             Self::Stray(_) => Probe::Stray,
             Self::HostRule(_) => Probe::HostRules,
             Self::Teardown(_) => Probe::DataDisks,
-            Self::Nfs(_) => Probe::Monitors,
+            Self::ResourceType(_) => Probe::Monitors,
             Self::Overdue(fault) => fault.probe,
             Self::Contention(_) | Self::LogDamage(_) | Self::Unknown => return None,
         })
