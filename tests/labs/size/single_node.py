@@ -31,6 +31,11 @@ class Node:
         self.qctl("config", "apply", "--yes", str(file))
 
     def add_groups(self, commands: list[str]) -> None:
+        self.create_groups(commands)
+        # This fails unless every group is online.
+        self.qctl("status")
+
+    def create_groups(self, commands: list[str]) -> None:
         for first in range(0, len(commands), BATCH):
             lines = []
             for command in commands[first : first + BATCH]:
@@ -38,8 +43,6 @@ class Node:
                 lines += [f"[groups.g{self.groups}.resources.service]", 'kind = "command"']
                 lines += [f'parameters.command = "{command}"']
             self.apply(lines)
-        # This fails unless every group is online.
-        self.qctl("status")
 
     def service(self) -> int:
         return self.listener("qctl.sock")
