@@ -5,13 +5,14 @@
 //! becomes a *late change*. The node keeps retrying a late change until the answer arrives or
 //! the change expires.
 //!
-//! The machine sets no timers. The driver polls it periodically, and whenever
+//! The driver polls the machine at its timers, when the node's standing changes, and whenever
 //! [`Completion::needs_poll`] is true.
 
 use crate::Instant;
 use crate::ids::Position;
 use crate::node::Answer;
 use crate::node::internal::QUEUE_TIME_MAX;
+use crate::timers::Timed;
 use std::time::Duration;
 
 /// How long a goal must remain satisfied before the change is complete. Many commands exit right
@@ -167,8 +168,8 @@ impl Completion {
         !matches!(self.until, Until::Answered)
     }
 
-    /// Returns whether to poll before the next periodic poll is due. Always true while the request
-    /// waits for a goal, because any event may satisfy the goal.
+    /// Returns whether an input calls for a poll. Always true while the request waits for a goal,
+    /// because any event may satisfy the goal.
     #[inline]
     #[must_use]
     pub const fn needs_poll(&self) -> bool {
@@ -248,5 +249,17 @@ impl Completion {
 
     fn has_timed_out(&self, now: Instant, seen: &impl Observations) -> bool {
         matches!(self.limit, WaitLimit::Deadline(at) if now >= at || !seen.is_client_connected())
+    }
+}
+
+impl Timed for Completion {
+    fn timers(&self) -> impl Iterator<Item = Instant> {
+        let limit = match self.limit {
+            WaitLimit::Deadline(at) | WaitLimit::Queued(at) => Some(at),
+            WaitLimit::Membership => None,
+        };
+        let stable = self.reached_since.map(|since| since + GOAL_STABLE_PERIOD);
+        let stranded = self.stranded_since.map(|since| since + LAST_ANSWER_TIMEOUT);
+        [limit, stable, stranded].into_iter().flatten()
     }
 }

@@ -59,6 +59,7 @@ pub mod secret;
 mod shared;
 mod strays;
 pub mod tenancy;
+mod timers;
 mod unit;
 pub mod update;
 pub mod views;
@@ -77,6 +78,7 @@ pub mod internal {
     pub use crate::placement::gaps::unchecked_gaps;
     pub use crate::placement::retries::Retry;
     pub use crate::placement::tolerance_advice::*;
+    pub use crate::timers::Timed;
 
     /// Conversions for the released documents of other crates.
     pub mod compat {

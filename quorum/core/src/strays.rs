@@ -10,6 +10,7 @@
 //!   the probes that would ask it.
 
 use crate::Instant;
+use crate::timers::Timed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -242,6 +243,12 @@ impl Prober {
         actions
     }
 
+    /// Records that the lease which the last poll saw has lasted until `until`. Without this call,
+    /// the time between two polls counts as an absence.
+    pub fn on_lease_held(&mut self, until: Instant) {
+        self.leased_at = self.leased_at.map(|last| last.max(until));
+    }
+
     fn on_lease(&mut self, now: Instant) {
         if self
             .leased_at
@@ -330,5 +337,15 @@ impl Prober {
     #[must_use]
     pub const fn strays(&self) -> &BTreeMap<String, Stray> {
         &self.strays
+    }
+}
+
+impl Timed for Prober {
+    fn timers(&self) -> impl Iterator<Item = Instant> {
+        let lanes = self.lanes.values().flat_map(|lane| {
+            let firsts = lane.urgent.first().into_iter().chain(lane.periodic.first());
+            firsts.map(|(due, _)| lane.ready_at.max(*due))
+        });
+        lanes.chain(self.leased_at.is_none().then(|| self.started + JOIN_WAIT))
     }
 }

@@ -22,6 +22,13 @@ pub use outbox::{Failure, Loss, Outbox};
 /// Items for this project's own crates, which can change in any release.
 pub mod internal {
     pub use super::episodes::{Cause, Episodes, Notice, Record, Step, Symptom};
+    use super::{Alarms, Instant, Observation, RANK_DELAY};
+
+    /// Returns when the delay of each waiting announcement ends, unless `seen` changes.
+    pub fn due_times(alarms: &Alarms, seen: &Observation) -> impl Iterator<Item = Instant> {
+        let (pending, head_start) = (alarms.pending.values(), RANK_DELAY * alarms.rank(seen));
+        pending.map(move |(next, since)| alarms.due_at(*next, *since) + head_start)
+    }
 }
 
 use crate::Instant;
@@ -132,7 +139,8 @@ impl Alarms {
         self.ledger.merge(ledger);
     }
 
-    /// Returns the announcements that are due. The driver calls this at least once a second.
+    /// Returns the announcements that are due. The driver calls this when the observation or the
+    /// ledger has changed, and when the delay of an announcement ends.
     pub fn observe(&mut self, now: Instant, seen: &Observation) -> Vec<Announcement> {
         self.track_failures(now, seen);
         self.quorum_since = seen.owner.and(self.quorum_since.or(Some(now)));

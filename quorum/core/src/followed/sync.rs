@@ -256,6 +256,10 @@ impl FileSync {
         Some(Action::Ask(Request::Failure, update))
     }
 
+    pub(super) fn timers(&self) -> impl Iterator<Item = Instant> {
+        self.deadline.into_iter().chain([self.next_scan])
+    }
+
     pub(super) fn failure(&self) -> Option<&String> {
         self.outcome.as_ref()?.as_ref().err()
     }

@@ -6,11 +6,12 @@ use crate::Instant;
 use crate::database::Database;
 use crate::node::Answer;
 use crate::resource::{Runner, Unit};
+use crate::timers::Timed;
 use crate::views::{Group, Views};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The state machine for a node's followed files. It sets no timers: the driver polls it
-/// periodically, and after every input to it or to the runner.
+/// The state machine for a node's followed files. The driver polls it at its timers,
+/// and after every input to it or to the runner.
 #[derive(Debug, Default)]
 pub struct Tracker {
     resources: BTreeMap<Unit, FileSync>,
@@ -46,6 +47,12 @@ impl Tracker {
         let is_here = |one: &Group| holder(one) == Some(node) && unstored(one).next().is_some();
         recorded.retain(|name| views.groups.get(name).is_some_and(is_here));
         self.recorded = Some(recorded);
+    }
+
+    /// Returns whether no resource on this node has followed files.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.resources.is_empty()
     }
 
     /// Handles the result of [`Action::Read`].
@@ -105,5 +112,11 @@ impl Tracker {
             }
         }
         failures
+    }
+}
+
+impl Timed for Tracker {
+    fn timers(&self) -> impl Iterator<Item = Instant> {
+        self.resources.values().flat_map(FileSync::timers)
     }
 }

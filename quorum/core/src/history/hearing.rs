@@ -88,6 +88,8 @@ pub(super) struct Hearing {
     announced: Option<(NodeNumber, Losses)>,
     /// The ended incarnations that were announced with those losses.
     ended: Ended,
+    /// Whether `owner` or `expired` has changed since the last observation.
+    has_news: bool,
 }
 
 impl Hearing {
@@ -106,6 +108,7 @@ impl Hearing {
             last_owner: None,
             announced: None,
             ended: Ended::new(),
+            has_news: false,
         }
     }
 
@@ -142,11 +145,26 @@ impl Hearing {
     }
 
     pub(super) fn set_owner(&mut self, owner: Option<NodeNumber>) {
+        self.has_news |= self.owner != owner;
         self.owner = owner;
     }
 
     pub(super) fn set_expired_leases(&mut self, nodes: BTreeSet<NodeNumber>) {
+        self.has_news |= self.expired != nodes;
         self.expired = nodes;
+    }
+
+    pub(super) const fn has_news(&self) -> bool {
+        self.has_news
+    }
+
+    /// Returns the first moments at which the last stall and the last lag are no longer recent.
+    pub(super) fn backlog_ends(&self) -> impl Iterator<Item = Millis> {
+        let gaps = self
+            .stall
+            .into_iter()
+            .chain(self.lag.filter(|_| self.is_informed));
+        gaps.map(|gap| gap.until + BACKLOG_MS + 1)
     }
 
     /// Returns whether a lost node has yet to get a new lease. Its groups are frozen until then,
@@ -161,6 +179,7 @@ impl Hearing {
 
     /// Returns the scene with the peers that the owner reaches, where those are known.
     pub(super) fn observe<'a>(&mut self, scene: &Scene<'a>) -> Scene<'a> {
+        self.has_news = false;
         self.advance(scene.now());
         self.follow_lag(scene);
         let mut scene = scene.clone();

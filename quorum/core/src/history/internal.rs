@@ -43,6 +43,12 @@ pub fn follow(tracker: &mut Tracker, node: &Node, at: Instant) {
     set_expired_leases(tracker, node.expired_leases(at));
 }
 
+/// Returns whether [`follow`] has found something that the tracker must observe, such as a stall.
+#[must_use]
+pub fn needs_observation(tracker: &Tracker) -> bool {
+    tracker.has_news()
+}
+
 /// Sets the nodes whose lease has expired. Only an owner knows them.
 pub fn set_expired_leases(tracker: &mut Tracker, nodes: BTreeSet<NodeNumber>) {
     tracker.onset.hearing.set_expired_leases(nodes);

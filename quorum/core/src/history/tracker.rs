@@ -9,10 +9,12 @@ use super::{Entry, Kind, Millis, Precision, ROOT, Update, elapsed, millis};
 use crate::ids::{Incarnation, NodeNumber, Position};
 use crate::level::Level;
 use crate::resource::{GroupReport, GroupStage, Unit};
+use crate::timers::Timed;
 use crate::times::ClusterTimes;
 use crate::views::Group;
 use crate::{Instant, SharedMap};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// The state of a group that should run.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -224,6 +226,12 @@ impl Tracker {
     /// Evaluates the groups that may have changed since the last scene.
     pub fn observe(&mut self, scene: &Scene<'_>) {
         self.follow_scene(scene);
+    }
+
+    /// Returns whether something that no scene shows has changed since the last observation.
+    pub(super) fn has_news(&self) -> bool {
+        let (hearing, observed) = (&self.onset.hearing, self.conditions.as_ref());
+        hearing.has_news() || observed.is_none_or(|one| one.attention != hearing.attention())
     }
 
     /// Like [`Self::observe`], and returns the scene with the owner's view of the peers.
@@ -561,5 +569,16 @@ impl Tracker {
         if scene.database.views().cluster.has_level(Level::THREE) {
             self.updates.push((group.name.clone(), update));
         }
+    }
+}
+
+impl Timed for Tracker {
+    fn timers(&self) -> impl Iterator<Item = Instant> {
+        let ends = self.onset.hearing.backlog_ends();
+        ends.filter_map(|end| {
+            Some(Instant::since_zero(Duration::from_millis(
+                end.try_into().ok()?,
+            )))
+        })
     }
 }

@@ -7,6 +7,7 @@ use super::{SECRETS_MAX, SecretId};
 use crate::Instant;
 use crate::database::Database;
 use crate::ids::NodeNumber;
+use crate::timers::Timed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -40,6 +41,8 @@ pub struct Exchange {
     peers: BTreeMap<NodeNumber, BTreeSet<SecretId>>,
     /// When each member was sent the current contents of `stored`.
     announced: BTreeMap<NodeNumber, Instant>,
+    /// How long an announcement counts, which depends on the number of members.
+    announce_interval: Duration,
     /// When each missing value was last requested, and from which member.
     requested: BTreeMap<SecretId, (Instant, NodeNumber)>,
 }
@@ -88,8 +91,9 @@ impl Exchange {
             return actions;
         }
         let factor = u32::try_from(members.len().div_ceil(4)).unwrap_or(u32::MAX);
+        self.announce_interval = ANNOUNCE_INTERVAL * factor;
         self.announced
-            .retain(|peer, at| members.contains(peer) && now < *at + ANNOUNCE_INTERVAL * factor);
+            .retain(|peer, at| members.contains(peer) && now < *at + self.announce_interval);
         for &peer in members {
             self.announced.entry(peer).or_insert_with(|| {
                 actions.push(Action::Announce(peer));
@@ -115,5 +119,17 @@ impl Exchange {
             self.requested.insert(id.clone(), request);
         }
         actions
+    }
+}
+
+impl Timed for Exchange {
+    fn timers(&self) -> impl Iterator<Item = Instant> {
+        let announcements = self.announced.values();
+        let announcements = announcements.map(|at| *at + self.announce_interval);
+        announcements.chain(
+            self.requested
+                .values()
+                .map(|(at, _)| *at + REQUEST_INTERVAL),
+        )
     }
 }

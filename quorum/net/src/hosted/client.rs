@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::task::Waker;
 use std::time::{Duration, Instant};
 
 /// A registry of the nodes that run in this process. It supplies the node's key, which is not in
@@ -34,6 +35,8 @@ pub struct Caller {
     own: OnceLock<Arc<HostedUnit>>,
     /// Whether the node has tried to open its own disk before serving it.
     is_own_requested: AtomicBool,
+    /// Woken for that request, and when a probe has failed or found a change.
+    observer: OnceLock<Waker>,
     hosts: Mutex<BTreeMap<Fingerprint, HostState>>,
 }
 
@@ -75,6 +78,7 @@ impl Caller {
             identity,
             own: own.map(OnceLock::from).unwrap_or_default(),
             is_own_requested: AtomicBool::new(false),
+            observer: OnceLock::new(),
             hosts: Mutex::default(),
         });
         let mut callers = lock(&CALLERS);
@@ -102,6 +106,17 @@ impl Caller {
     #[doc(hidden)]
     pub fn take_own_disk_request(&self) -> bool {
         self.is_own_requested.swap(false, Ordering::Relaxed)
+    }
+
+    /// Has `observer` woken whenever [`open`] misses this node's own disk, a probe fails, or a probe
+    /// finds a change. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn set_observer(&self, observer: &Waker) {
+        self.observer.get_or_init(|| observer.clone());
+    }
+
+    pub(super) fn wake_observer(&self) {
+        self.observer.get().into_iter().for_each(Waker::wake_by_ref);
     }
 
     pub(super) fn identity(&self) -> &Identity {
@@ -178,6 +193,7 @@ pub fn open(
     let caller = caller.ok_or_else(|| failed("only a running node can open it".into()))?;
     if hosted.fingerprint == caller.identity.fingerprint() && caller.own.get().is_none() {
         caller.is_own_requested.store(true, Ordering::Relaxed);
+        caller.wake_observer();
         return Err(failed("the node does not serve it yet".into()));
     }
     let barriers = Arc::new(AtomicU64::new(0));

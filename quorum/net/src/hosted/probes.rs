@@ -75,8 +75,10 @@ impl Probes {
         }
     }
 
-    /// Sets the disks to probe, each with its roster. Does not block.
-    pub fn watch(&mut self, disks: Vec<(DiskName, Roster)>) {
+    /// Sets the disks to probe, each with its roster. Does not block. Returns `false` if the host has
+    /// denied a thread, in which case the next call tries again.
+    pub fn watch(&mut self, disks: Vec<(DiskName, Roster)>) -> bool {
+        let mut is_complete = true;
         self.running
             .retain(|key, _| disks.iter().any(|(name, _)| name.fingerprint == *key));
         for (name, roster) in disks {
@@ -97,16 +99,18 @@ impl Probes {
                 is_stopping: false,
             }));
             let (wake, woken) = sync_channel(1);
-            let (link, shared) = (
-                Link::new(Arc::clone(&self.caller), name),
-                Arc::clone(&probe),
-            );
+            let (caller, shared) = (Arc::clone(&self.caller), Arc::clone(&probe));
             let thread = std::thread::Builder::new().name("qctl-probe".into());
-            // If the thread cannot be spawned, the next call retries.
-            if thread.spawn(move || run(link, &shared, &woken)).is_ok() {
+            if thread
+                .spawn(move || run(&caller, name, &shared, &woken))
+                .is_ok()
+            {
                 self.running.insert(key, (wake, probe));
+            } else {
+                is_complete = false;
             }
         }
+        is_complete
     }
 
     /// Slows all probes down, or returns them to their normal rate at once.
@@ -150,7 +154,8 @@ impl Probes {
     }
 }
 
-fn run(mut link: Link, probe: &Mutex<Probe>, woken: &Receiver<()>) {
+fn run(caller: &Arc<Caller>, name: DiskName, probe: &Mutex<Probe>, woken: &Receiver<()>) {
+    let mut link = Link::new(Arc::clone(caller), name);
     for round in 0u64.. {
         let mut roster = serde_json::to_vec(&lock(probe).roster).unwrap_or_default();
         let has_answered = matches!(lock(probe).result, Some(Ok(())));
@@ -166,9 +171,11 @@ fn run(mut link: Link, probe: &Mutex<Probe>, woken: &Receiver<()>) {
             .as_ref()
             .map_or(PAUSE_AFTER_FAILURE, |_| PAUSE_AFTER_SUCCESS);
         let mut probe = lock(probe);
+        let mut has_news = !has_answered || answer.is_err();
         if let Ok(Some(done)) = &answer {
             let reply: ProbeReply = serde_json::from_slice(&done.data).unwrap_or_default();
             probe.build = Some(reply.build.checked());
+            has_news |= probe.is_stopping != reply.is_stopping;
             probe.is_stopping = reply.is_stopping;
         }
         let failed = probe.result.take().and_then(Result::err);
@@ -177,6 +184,9 @@ fn run(mut link: Link, probe: &Mutex<Probe>, woken: &Receiver<()>) {
         probe.result = Some(answer.map(drop).map_err(|why| (since, failure_reason(why))));
         let is_relaxed = probe.is_relaxed && is_settled;
         drop(probe);
+        if has_news {
+            caller.wake_observer();
+        }
         if is_relaxed {
             link.disconnect();
             pause *= RELAXED_FACTOR;

@@ -1,13 +1,14 @@
 //! How a part of the service changes the database: for itself, or on behalf of a client.
 
 use super::client::Ask;
+use super::schedule::{Part, Topics, Wait};
 use super::{Context, clock};
 use quorum_api::admin::Problem;
 use quorum_arbiter::host::now;
 use quorum_core::change::Verb;
 use quorum_core::completion::{Completion, Decision, Observations, Until};
 use quorum_core::ids::Position;
-use quorum_core::internal::{ServicePart, ServiceRequests};
+use quorum_core::internal::{ServicePart, ServiceRequests, Timed};
 use quorum_core::node::{Answer, Node};
 use quorum_core::update::Reached;
 use std::collections::BTreeMap;
@@ -48,6 +49,7 @@ pub(crate) struct Changes {
     /// This node's own changes that are not complete, by ticket.
     proposals: BTreeMap<u64, Completion>,
     prepared: Vec<PreparedChange>,
+    has_news: bool,
 }
 
 impl Changes {
@@ -63,6 +65,7 @@ impl Changes {
     pub(crate) fn on_reply(&mut self, ticket: u64, answer: Answer) {
         if let Some(completion) = self.proposals.get_mut(&ticket) {
             completion.on_answer(answer);
+            self.has_news = true;
         }
     }
 
@@ -74,12 +77,18 @@ impl Changes {
         goal: Option<Goal>,
         remarks: Vec<String>,
     ) {
+        self.has_news = true;
         self.prepared.push(PreparedChange {
             ask,
             verb,
             goal,
             remarks,
         });
+    }
+
+    /// Returns whether a change has been added or answered since the last call.
+    pub(crate) fn take_news(&mut self) -> bool {
+        std::mem::take(&mut self.has_news)
     }
 
     pub(crate) fn take_prepared(&mut self) -> Vec<PreparedChange> {
@@ -98,21 +107,31 @@ impl Context {
         self.changes
             .proposals
             .insert(ticket, Completion::new(Until::Answered, None));
+        self.changes.has_news = true;
         ticket
     }
+}
 
-    /// Forgets the proposals that have an answer, or can no longer get one.
-    pub(crate) fn poll_proposals(&mut self) {
-        self.changes.proposals.retain(|ticket, completion| {
-            let waits = matches!(
-                completion.poll(now(), &Proposer(&self.node)),
-                Decision::Wait(_)
-            );
-            if !waits {
-                self.node.forget(*ticket);
+/// Forgets the proposals that have an answer, or can no longer get one.
+pub(crate) struct Proposals;
+
+impl Part for Proposals {
+    type Uses<'a> = ();
+
+    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
+        let count = cx.changes.proposals.len();
+        cx.changes.proposals.retain(|ticket, completion| {
+            let decision = completion.poll(now(), &Proposer(&cx.node));
+            let waits = matches!(decision, Decision::Wait(_));
+            if waits {
+                wait.until(completion.timers());
+            } else {
+                cx.node.forget(*ticket);
             }
             waits
         });
+        cx.news |= Topics::CHANGES.only_if(cx.changes.proposals.len() < count);
+        wait.on(Topics::CHANGES | Topics::STANDING);
     }
 }
 

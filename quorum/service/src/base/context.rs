@@ -1,6 +1,7 @@
 //! The state that every part of the service may use.
 
 use super::journal::Journal;
+use super::schedule::Topics;
 use super::unsent::UnsentMessages;
 use super::{EventSender, clock};
 use quorum_arbiter::host::node_files::Places;
@@ -24,6 +25,10 @@ pub(crate) struct Context {
     pub(crate) journal: Journal,
     /// Worker threads send their results to the node's thread through clones of this sender.
     pub(crate) inbox_tx: EventSender,
+    /// The changes of which the parts have yet to learn.
+    pub(crate) news: Topics,
+    /// When this node's right to act last expired.
+    pub(crate) lease_lapsed_at: Instant,
     pub(crate) records: Records,
     pub(crate) unsent: UnsentMessages,
     /// The nodes that have replied that this node is not in their cluster.

@@ -35,8 +35,10 @@ pub(crate) enum Event {
     CheckVerdict(Box<(Unit, u64, Verdict)>),
     /// The groups that this node cannot run, or might fail to start.
     Readiness(Box<Readiness>),
-    /// A thread that prepares or drains unfenced storage has a result for the next poll.
+    /// A thread that prepares or drains unfenced storage has made progress.
     StorageProgress,
+    /// This node's membership record could not be written.
+    SeatNotWritten,
     /// A step before a start has failed as soon as it began.
     StepFailed(Box<StepId>, String),
     /// The addresses from this host's own network configuration.

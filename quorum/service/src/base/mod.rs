@@ -18,6 +18,7 @@ pub(crate) mod peer_query;
 pub(crate) mod question;
 pub(crate) mod readers;
 pub(crate) mod refusals;
+pub(crate) mod schedule;
 pub(crate) mod secrets;
 pub(crate) mod standing;
 pub mod store;

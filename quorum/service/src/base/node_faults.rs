@@ -10,9 +10,8 @@ pub(crate) use super::conditions::reported::{NodeFault, Reporter};
 use crate::base::conditions::{Condition, Details};
 use crate::base::initiators::Initiators;
 use crate::base::question::Question;
+use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, clock};
-use quorum_arbiter::host::now;
-use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
 use quorum_core::internal::{Probe, Severity, Subject};
 use quorum_core::level::Level;
@@ -60,8 +59,10 @@ pub(crate) struct NodeFaults {
     own: BTreeMap<Reporter, Vec<NodeFault>>,
     host_id: Option<u32>,
     initiators: Initiators,
+    /// Whether this node's report is out of date.
     has_changed: bool,
-    next_send: Instant,
+    /// Whether a report has arrived or a peer has reconnected since [`Self::take_news`].
+    has_news: bool,
     reports: BTreeMap<NodeNumber, Report>,
     /// The peers that have been sent this node's current report.
     informed: BTreeSet<NodeNumber>,
@@ -72,22 +73,48 @@ impl NodeFaults {
     pub(crate) fn set(&mut self, reporter: Reporter, faults: impl IntoIterator<Item = NodeFault>) {
         let faults = Vec::from_iter(faults.into_iter().take(REPORTER_FAULTS_MAX));
         let known = self.own.entry(reporter).or_default();
-        self.has_changed |= *known != faults;
+        let has_changed = *known != faults;
         *known = faults;
+        self.note_change(has_changed);
     }
 
     pub(crate) fn set_initiators(&mut self, initiators: &Initiators) {
-        self.has_changed |= self.initiators != *initiators;
+        self.note_change(self.initiators != *initiators);
         self.initiators.clone_from(initiators);
+    }
+
+    const fn note_change(&mut self, has_changed: bool) {
+        self.has_changed |= has_changed;
+        self.has_news |= has_changed;
     }
 
     pub(crate) fn on_reconnected(&mut self, peer: NodeNumber) {
         self.informed.remove(&peer);
+        self.has_news = true;
+    }
+
+    /// Returns whether a report has changed, or has to be updated or sent.
+    pub(crate) fn take_news(&mut self) -> bool {
+        std::mem::take(&mut self.has_news)
     }
 }
 
 /// Updates this node's report, and sends it to the peers that lack it.
-pub(crate) fn poll(cx: &mut Context) {
+pub(crate) struct FaultPublisher;
+
+impl Part for FaultPublisher {
+    type Uses<'a> = ();
+
+    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
+        update_own_report(cx);
+        publish(cx);
+        let lacks_report = !cx.node_faults.reports.contains_key(&cx.me);
+        wait.on(Topics::FAULTS | Topics::PEERS | Topics::REPORTS.only_if(lacks_report));
+        wait.at_most_every(SEND_INTERVAL);
+    }
+}
+
+fn update_own_report(cx: &mut Context) {
     if (cx.node_faults.has_changed || !cx.node_faults.reports.contains_key(&cx.me))
         && let Some(state) = cx.node.reports().get(&cx.me)
     {
@@ -109,10 +136,6 @@ pub(crate) fn poll(cx: &mut Context) {
         on_report(cx, cx.me, report);
         cx.node_faults.has_changed = false;
         cx.node_faults.informed.clear();
-    }
-    if now() >= cx.node_faults.next_send {
-        cx.node_faults.next_send = now() + SEND_INTERVAL;
-        publish(cx);
     }
 }
 
@@ -155,11 +178,12 @@ pub(crate) fn on_report(cx: &mut Context, from: NodeNumber, mut report: Report) 
         cx.journal.log_event(begun.wording().event(&node));
     }
     cx.node_faults.reports.insert(from, report);
+    cx.node_faults.has_news = true;
 }
 
 /// Publishes this node's host ID, and returns the name of a lower-numbered node that has it too.
 pub(crate) fn compare_host_id(cx: &mut Context, id: Option<u32>) -> Option<String> {
-    cx.node_faults.has_changed |= cx.node_faults.host_id != id;
+    cx.node_faults.note_change(cx.node_faults.host_id != id);
     cx.node_faults.host_id = id;
     current_reports(cx)
         .find(|(node, report)| **node < cx.me && id.is_some() && report.host_id == id)

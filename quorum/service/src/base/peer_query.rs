@@ -11,6 +11,7 @@
 use crate::base::changes::Goal;
 use crate::base::client::Ask;
 use crate::base::question::ChangedCheck;
+use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, Event, clock};
 use quorum_api::documents::Changed;
 use quorum_arbiter::host::now;
@@ -117,6 +118,7 @@ pub(crate) struct PeerQueries {
     open: Vec<OpenQuery>,
     /// Questions to this node that have not been delivered yet.
     own_questions: Vec<Message>,
+    finished: Vec<(Ask, Purpose, Outcome)>,
 }
 
 impl PeerQueries {
@@ -128,11 +130,8 @@ impl PeerQueries {
             last_ticket: u64::from_be_bytes(quorum_net::random::bytes()?) / 2,
             open: Vec::new(),
             own_questions: Vec::new(),
+            finished: Vec::new(),
         })
-    }
-
-    pub(crate) const fn is_empty(&self) -> bool {
-        self.open.is_empty()
     }
 
     pub(crate) fn take_own_questions(&mut self) -> Vec<Message> {
@@ -190,9 +189,17 @@ impl PeerQueries {
         }
     }
 
-    /// Repeats the questions that are due, and returns the queries that have all their replies or
-    /// have timed out.
-    pub(crate) fn advance(&mut self, cx: &mut Context) -> Vec<(Ask, Purpose, Outcome)> {
+    /// Returns the queries that have all their replies or have timed out.
+    pub(crate) fn take_finished(&mut self) -> Vec<(Ask, Purpose, Outcome)> {
+        std::mem::take(&mut self.finished)
+    }
+}
+
+impl Part for PeerQueries {
+    type Uses<'a> = ();
+
+    /// Repeats the questions that are due, and sets the finished queries aside.
+    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
         let at = now();
         for one in &mut self.open {
             // Stop waiting for nodes that have gone offline. They will look for the disk when they
@@ -218,7 +225,13 @@ impl PeerQueries {
             };
             (one.ask, one.query.purpose, outcome)
         };
-        self.open.extract_if(.., is_finished).map(finish).collect()
+        self.finished
+            .extend(self.open.extract_if(.., is_finished).map(finish));
+        for one in &self.open {
+            let repetition = one.query.repeat_every.map(|pause| one.sent_at + pause);
+            wait.until(repetition.into_iter().chain([one.deadline]));
+            wait.on(Topics::PEERS);
+        }
     }
 }
 

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | this one | forwards orders and updates; keeps the seat pointing at a voting disk |
 //! | `slots` | the threads of each disk |
+//! | `feeder` | keeps the arbiters defending, and reads their proofs |
 //! | `finder` | resolves a disk's name on this host |
 //! | `last_set` | stores the set of disks outside the database |
 //! | `pinning` | ties the seat's disk name to the recorded WWID |
@@ -17,6 +18,7 @@
 //! | `giving_up` | gets every node's agreement before a lost majority is given up |
 
 pub mod driver;
+mod feeder;
 mod finder;
 mod giving_up;
 pub(crate) mod hosting;
@@ -30,6 +32,7 @@ mod set;
 pub(crate) mod slots;
 mod without_disk;
 
+pub(crate) use feeder::Feeder;
 pub use finder::DiskNames;
 pub(crate) use finder::Finder;
 pub(crate) use set::{
@@ -37,6 +40,7 @@ pub(crate) use set::{
     unresponsive_disks, with_damage, wwid_of,
 };
 
+use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, Event, EventSender, clock, event_text};
 use crate::disks::driver as disk;
 use quorum_arbiter::arbiter::Ownership;
@@ -123,12 +127,6 @@ impl Disks {
         }
     }
 
-    /// Returns the maximum interval at which the node must signal to its arbiters that it is
-    /// healthy.
-    pub(crate) fn feed_interval(&self) -> Duration {
-        self.seat.feed_interval()
-    }
-
     /// Returns whether this node reaches a quorum disk through the built-in iSCSI initiator.
     pub(crate) fn has_iscsi_url(&self) -> bool {
         self.slots
@@ -152,7 +150,10 @@ impl Disks {
                 self.custody.settle(&mut cx.node, clock());
                 self.custody.poll_output()
             });
-            match output?.into() {
+            let output = DiskOutput::from(output?);
+            let is_routine = matches!(output, DiskOutput::Node(_) | DiskOutput::Log(..));
+            cx.news |= Topics::DISKS.only_if(!is_routine);
+            match output {
                 DiskOutput::Node(output) => return Some(output),
                 // The cluster is being destroyed, so this node no longer contends for disks or
                 // writes to them.
@@ -232,6 +233,8 @@ impl Disks {
         news: SlotEvent,
         ownership: Option<Ownership>,
     ) {
+        let is_routine = matches!(news, SlotEvent::Log(_, LogUpdate::Durable(_)));
+        cx.news |= Topics::DISKS.only_if(!is_routine);
         self.note_obstacle(cx, slot, &news);
         if let Some(one) = self.slots.get_mut(&slot) {
             if let SlotEvent::Log(_, LogUpdate::Opened { incarnation, .. }) = &news {
@@ -247,25 +250,6 @@ impl Disks {
         }
         self.custody
             .on_slot_event(&mut cx.node, clock(), slot, news);
-    }
-
-    /// Signals to the arbiters that the node is alive, so that they keep defending their disks.
-    /// Also forwards new proofs of disk ownership.
-    pub(crate) fn poll(&mut self, cx: &mut Context) {
-        if !self.is_released && self.seat_writer.take_retry() {
-            self.write_seat(cx);
-        }
-        self.ensure_quorum_disk_probe(cx);
-        self.pin_open_disk(cx);
-        self.report_obstacles(cx);
-        let marks = cx.node.key_marks(now());
-        let Self { custody, slots, .. } = self;
-        for (slot, one) in slots {
-            one.contender.feed_with(marks);
-            if let Some(round) = one.take_new_clean_round() {
-                custody.on_slot_event(&mut cx.node, clock(), *slot, SlotEvent::Proved(round));
-            }
-        }
     }
 
     fn spawn_disk_search(&self, cx: &Context, slot: Slot, place: DiskPlace) {
@@ -338,6 +322,21 @@ impl Disks {
 
     pub(crate) fn write_seat(&mut self, cx: &Context) {
         let (dir, set) = (cx.places.state.clone(), self.last_set.clone());
-        self.seat_writer.write(dir, cx.seat.clone(), set);
+        self.seat_writer
+            .write(dir, cx.seat.clone(), set, cx.inbox_tx.clone());
+    }
+}
+
+impl Part for Disks {
+    type Uses<'a> = ();
+
+    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
+        if !self.is_released && self.seat_writer.take_retry(wait) {
+            self.write_seat(cx);
+        }
+        self.ensure_quorum_disk_probe(cx, wait);
+        self.pin_open_disk(cx);
+        self.report_obstacles(cx, wait);
+        wait.on(Topics::DISKS | Topics::DATABASE | Topics::STANDING);
     }
 }

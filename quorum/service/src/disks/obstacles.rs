@@ -4,6 +4,7 @@ use super::Disks;
 use crate::base::Context;
 use crate::base::conditions::reported::contention::Fault;
 use crate::base::node_faults::{NodeFault, Reporter};
+use crate::base::schedule::Wait;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::arbitration::internal::is_canary;
@@ -52,9 +53,9 @@ impl Obstacles {
         }
     }
 
-    fn is_unstable(&self, at: Instant, lease: Duration) -> bool {
+    fn unstable_until(&self, lease: Duration) -> Instant {
         let oldest = self.lost_terms.get(LOST_TERMS_MAX - 1);
-        oldest.is_some_and(|oldest| at < *oldest + lease * LOST_TERM_LEASES)
+        oldest.map_or(Instant::ZERO, |oldest| *oldest + lease * LOST_TERM_LEASES)
     }
 
     fn on_single_disk_event(&mut self, cx: &Context, event: &SlotEvent) {
@@ -105,13 +106,13 @@ impl Disks {
         uses_disk && !holds && (is_member || self.obstacles.cannot_register)
     }
 
-    pub(super) fn report_obstacles(&mut self, cx: &mut Context) {
+    pub(super) fn report_obstacles(&mut self, cx: &mut Context, wait: &mut Wait<'_>) {
         let (at, obstacles) = (now(), &mut self.obstacles);
         if matches!(cx.node.role(at), Role::Member { .. }) || cx.node.has_left() {
             (obstacles.failure, obstacles.is_twin_until) = (None, Instant::ZERO);
             obstacles.lost_terms.clear();
         }
-        let is_twin = at < obstacles.is_twin_until;
+        let is_twin = !wait.has_passed(obstacles.is_twin_until);
         for one in self.slots.values() {
             one.contender.set_twin(is_twin);
         }
@@ -119,14 +120,12 @@ impl Disks {
         let lasting = obstacles
             .failure
             .as_ref()
-            .filter(|(since, _)| at >= *since + cx.times.turn());
+            .filter(|(since, _)| wait.has_passed(*since + cx.times.turn()));
         let waits = lasting.map(|(_, why)| Fault::Waits { why: why.clone() });
         let faults = [
             is_twin.then_some(Fault::IsTwin).or(waits),
-            (at < obstacles.has_twin_until).then_some(Fault::HasTwin),
-            obstacles
-                .is_unstable(at, cx.times.lease)
-                .then_some(Fault::TermsEnd),
+            (!wait.has_passed(obstacles.has_twin_until)).then_some(Fault::HasTwin),
+            (!wait.has_passed(obstacles.unstable_until(cx.times.lease))).then_some(Fault::TermsEnd),
         ];
         let faults = faults.into_iter().flatten().map(NodeFault::Contention);
         cx.node_faults.set(Reporter::Contention, faults);
@@ -142,13 +141,12 @@ mod tests {
         let at = |seconds| Instant::since_zero(Duration::from_secs(seconds));
         let (mut obstacles, lease) = (Obstacles::default(), Duration::from_secs(2));
         for second in 1..=3 {
-            assert!(!obstacles.is_unstable(at(second), lease));
+            assert_eq!(obstacles.unstable_until(lease), Instant::ZERO);
             obstacles.on_term_began();
             obstacles.on_term_ended(at(second));
             // An arbiter that never held the disk ends no term.
             obstacles.on_term_ended(at(second));
         }
-        assert!(obstacles.is_unstable(at(12), lease));
-        assert!(!obstacles.is_unstable(at(13), lease));
+        assert_eq!(obstacles.unstable_until(lease), at(13));
     }
 }

@@ -6,6 +6,8 @@
 
 use super::last_set;
 use crate::base::conditions::DiskDetails;
+use crate::base::schedule::Wait;
+use crate::base::{Event, EventSender};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::disks::manager::LastSet;
@@ -35,10 +37,24 @@ struct Failure {
 
 impl SeatWriter {
     /// Starts a write. The latest write wins, however slow the file system is.
-    pub(super) fn write(&mut self, dir: PathBuf, seat: Seat, set: Option<LastSet>) {
+    pub(super) fn write(
+        &mut self,
+        dir: PathBuf,
+        seat: Seat,
+        set: Option<LastSet>,
+        inbox: EventSender,
+    ) {
         self.requested += 1;
         let (number, begun) = (self.requested, Arc::clone(&self.begun));
         let failure = Arc::clone(&self.failure);
+        let record = move |result: io::Result<()>| {
+            let has_failed = result.is_err();
+            *lock(&failure) = result.err().map(Failure::of);
+            if has_failed {
+                let _ended = inbox.send(Event::SeatNotWritten);
+            }
+        };
+        let record_write = record.clone();
         let write = move || {
             let mut begun = lock(&begun);
             if *begun > number {
@@ -49,17 +65,17 @@ impl SeatWriter {
             if let Some(set) = set {
                 written = written.and(last_set::write(&dir, &seat, &set));
             }
-            *lock(&failure) = written.err().map(Failure::of);
+            record_write(written);
         };
         if let Err(why) = std::thread::Builder::new().name("seat".into()).spawn(write) {
-            *lock(&self.failure) = Some(Failure::of(why));
+            record(Err(why));
         }
     }
 
     /// Returns whether a failed write is due to be retried. Returns `true` once for each failure.
-    pub(super) fn take_retry(&self) -> bool {
+    pub(super) fn take_retry(&self, wait: &mut Wait<'_>) -> bool {
         let mut failure = lock(&self.failure);
-        let due = |failure: &mut Failure| failure.retry_at.take_if(|at| *at <= now());
+        let due = |failure: &mut Failure| failure.retry_at.take_if(|at| wait.has_passed(*at));
         failure.as_mut().and_then(due).is_some()
     }
 

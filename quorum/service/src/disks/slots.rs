@@ -56,7 +56,6 @@ impl OpenSlot {
     }
 
     /// Returns the time of the last successful reservation check, unless it was already returned.
-    /// Callers must poll, because a check does not wake the service.
     pub(super) fn take_new_clean_round(&mut self) -> Option<Instant> {
         let round = self.ownership.as_ref()?.last_proof();
         (std::mem::replace(&mut self.proof, round) < round).then_some(round)

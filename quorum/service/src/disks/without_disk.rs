@@ -12,6 +12,7 @@
 
 use crate::base::client::Ask;
 use crate::base::conditions::{Condition, DiskDetails};
+use crate::base::schedule::{Topics, Wait};
 use crate::base::{Context, Event, EventSender, clock, event_text};
 use crate::disks::{Disks, driver as disk};
 use quorum_api::admin::Problem;
@@ -170,9 +171,11 @@ impl Disks {
     }
 
     /// Keeps probing the quorum disk while this machine runs without it.
-    pub(crate) fn ensure_quorum_disk_probe(&mut self, cx: &Context) {
+    pub(super) fn ensure_quorum_disk_probe(&mut self, cx: &Context, wait: &mut Wait<'_>) {
         if cx.seat.without_disk && self.outage.probe_guard.is_none() {
             self.start_quorum_disk_probe(cx);
+            // The host may have denied the thread.
+            wait.until([now() + cx.times.heartbeat]);
         }
     }
 
@@ -194,6 +197,7 @@ impl Disks {
 
     /// Handles the result of a probe of the quorum disk.
     pub(crate) fn on_quorum_disk_probe(&mut self, cx: &mut Context, asked: Instant, answers: bool) {
+        cx.news |= Topics::DISKS;
         if answers {
             return self.on_quorum_disk_return(cx);
         }

@@ -4,6 +4,7 @@
 //!
 //! A dedicated thread talks to systemd, which may be slow.
 
+use crate::base::schedule::{ResultSender, Results, Wait};
 use quorum_arbiter::host::now;
 use quorum_core::SharedMap;
 use quorum_core::change::Verb;
@@ -45,7 +46,7 @@ pub(crate) struct Adoption {
     known: GroupsSnapshot,
     /// The worker thread and its channel, or `None` on a host without systemd.
     orders: Option<(Sender<GroupsSnapshot>, JoinHandle<()>)>,
-    adopted: Receiver<String>,
+    adopted: Results<String>,
 }
 
 impl Adoption {
@@ -53,7 +54,8 @@ impl Adoption {
     pub(crate) fn start(report: impl Fn(String) + Send + 'static) -> io::Result<Self> {
         let has_systemd = Path::new("/run/systemd/system").is_dir();
         let mut orders = None;
-        let (adopted_tx, adopted) = channel();
+        let adopted = Results::default();
+        let adopted_tx = adopted.sender();
         if has_systemd {
             let (orders_in, inbox) = channel();
             let thread = std::thread::Builder::new()
@@ -73,8 +75,8 @@ impl Adoption {
     }
 
     /// Returns the services that have been adopted since the last call.
-    pub(super) fn take_adopted(&self) -> Vec<String> {
-        self.adopted.try_iter().collect()
+    pub(super) fn take_adopted(&self, wait: &Wait<'_>) -> Vec<String> {
+        self.adopted.take(wait).into()
     }
 
     /// Passes a change of the database on to the thread.
@@ -175,7 +177,11 @@ fn release_remark((service, timer): (String, Option<TimerUnits>)) -> String {
     )
 }
 
-fn run(inbox: &Receiver<GroupsSnapshot>, adopted_tx: &Sender<String>, report: &dyn Fn(String)) {
+fn run(
+    inbox: &Receiver<GroupsSnapshot>,
+    adopted_tx: &ResultSender<String>,
+    report: &dyn Fn(String),
+) {
     let mut services = Services::new();
     let mut adopted = Services::new();
     // The errors that have already been reported, by unit.
@@ -224,7 +230,7 @@ fn run(inbox: &Receiver<GroupsSnapshot>, adopted_tx: &Sender<String>, report: &d
                 None => unit::adopt(unit, &home.group, &mut log),
             };
             if adopted.insert(unit.clone(), home.clone()).as_ref() != Some(home) || done.is_ok() {
-                let _ended = adopted_tx.send(unit.clone());
+                adopted_tx.send(unit.clone());
             }
             record_outcome(
                 &mut errors,

@@ -24,7 +24,9 @@ pub(crate) use worker::FilesEvent;
 
 use crate::base::conditions::reported::followed::Fault;
 use crate::base::node_faults::{NodeFault, Reporter};
+use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, EventSender, clock, event_text};
+use quorum_core::internal::Timed;
 use quorum_core::internal::{ServicePart, ServiceRequests};
 use quorum_core::node::Answer;
 use quorum_core::node::internal::Reporting;
@@ -79,7 +81,7 @@ impl Follower {
     }
 
     /// Does what is due. Returns whether the node may have new outputs.
-    pub(crate) fn poll(&mut self, cx: &mut Context) -> bool {
+    fn advance(&mut self, cx: &mut Context) -> bool {
         if !std::mem::replace(&mut self.has_current_views, true) {
             self.tracker.set_views(cx.node.views(), &cx.name_of(cx.me));
             self.workers
@@ -223,6 +225,18 @@ impl Follower {
             faults.map(NodeFault::FollowedFiles),
         );
         true
+    }
+}
+
+impl Part for Follower {
+    type Uses<'a> = ();
+
+    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
+        let has_changed = self.advance(cx);
+        cx.news |= Topics::INPUT.only_if(has_changed);
+        // The tracker follows the node's runner and replica.
+        wait.on(Topics::INPUT.only_if(!self.tracker.is_empty()));
+        wait.until(self.tracker.timers());
     }
 }
 

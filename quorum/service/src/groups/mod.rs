@@ -18,6 +18,7 @@ pub(crate) mod strays;
 pub(crate) mod tolerance;
 pub(crate) mod unfenced;
 
+use crate::base::schedule::Scheduled;
 use crate::base::{Context, clock, event_text};
 use crate::groups::resource_events::report_resource_event;
 use crate::membership::links;
@@ -39,19 +40,19 @@ use std::collections::BTreeMap;
 /// Everything that runs and watches this node's resources.
 pub(crate) struct Resources {
     pub(crate) monitors: Monitors,
-    pub(crate) data_disks: data_disks::DataDisks,
-    pub(crate) storage: unfenced::StorageGuard,
+    pub(crate) data_disks: Scheduled<data_disks::DataDisks>,
+    pub(crate) storage: Scheduled<unfenced::StorageGuard>,
     pub(crate) health_checks: HealthChecks,
     pub(crate) held: HeldGroupFiles,
     pub(crate) parameter_updates: ParameterUpdates,
-    pub(crate) rights: Rights,
+    pub(crate) rights: Scheduled<Rights>,
     pub(crate) fitness: Fitness,
     pub(crate) failures: failures::LocalFailures,
-    pub(crate) follower: Follower,
+    pub(crate) follower: Scheduled<Follower>,
     /// Controls the systemd services that are resources. `None` if this node does not use the
     /// host's standard directories, in which case it must not touch the host's systemd.
     pub(crate) adoption: Option<Adoption>,
-    pub(crate) strays: strays::Strays,
+    pub(crate) strays: Scheduled<strays::Strays>,
     /// When each pending start or stop was requested, by group name and resource name.
     pub(crate) pending_since: BTreeMap<(String, String), Instant>,
 }
@@ -90,13 +91,13 @@ impl Resources {
                 self.storage.extend_lease(cx, *until);
             }
             Order::Start(unit, _) => {
-                self.publish_rights_before_order(cx);
+                self.rights.publish_before_order(cx);
                 self.monitors
                     .set_unreachable_peers(links::unreachable_peer_addresses(cx));
                 self.monitors.watchdog.prepare(cx, unit);
             }
             Order::Stop(unit, _) => {
-                self.publish_rights_before_order(cx);
+                self.rights.publish_before_order(cx);
                 let name = (unit.group.clone(), unit.resource.clone());
                 self.pending_since.insert(name, now());
             }
@@ -108,11 +109,6 @@ impl Resources {
             Order::End(group, assignment) => self.data_disks.on_terminated(group, *assignment),
         }
         self.monitors.send_order(order);
-    }
-
-    /// Advances the work on disks, gates and files. Returns whether the node may have new outputs.
-    pub(crate) fn poll_storage(&mut self, cx: &mut Context) -> bool {
-        self.data_disks.poll(cx) || self.storage.poll(cx) || self.follower.poll(cx)
     }
 
     /// Releases all systemd services from the cluster's control.

@@ -6,8 +6,8 @@
 //!   since groups may have been reassigned;
 //! * the deadline does not advance while a group's file is out of date.
 
+use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, event_text};
-use crate::groups::Resources;
 use quorum_api::published::{self, Assigned, Notice, fence};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
@@ -121,40 +121,49 @@ impl Rights {
         file.set_permissions(Permissions::from_mode(0o644))?;
         Ok(file)
     }
-}
 
-impl Resources {
     /// Updates the published files from the database replica before a resource starts or stops. The
     /// resource then sees the notice that applies to it.
-    pub(super) fn publish_rights_before_order(&mut self, cx: &Context) {
-        if self.rights.written != Some(cx.node.copy().position()) {
-            self.rights.invalidate();
+    pub(super) fn publish_before_order(&mut self, cx: &Context) {
+        if self.written != Some(cx.node.copy().position()) {
+            self.invalidate();
         }
-        self.publish_rights(cx);
+        self.publish(cx);
     }
 
     /// Updates the published files from the lease. If the cluster has changed, also updates them
     /// from the database replica.
-    pub(crate) fn publish_rights(&mut self, cx: &Context) {
-        let (now, lease, rights) = (now(), cx.node.lease(), &mut self.rights);
-        rights.is_trusted |= lease.acts(now);
+    fn publish(&mut self, cx: &Context) {
+        let (now, lease) = (now(), cx.node.lease());
+        self.is_trusted |= lease.acts(now);
         let mut published = Ok(());
-        if rights.is_trusted && rights.written.is_none() {
+        if self.is_trusted && self.written.is_none() {
             let own = cx.node.name_of(cx.me).unwrap_or_default();
-            published = rights.write_groups(groups_assigned_to(own, cx.node.views()));
-            rights.written = published.is_ok().then(|| cx.node.copy().position());
+            published = self.write_groups(groups_assigned_to(own, cx.node.views()));
+            self.written = published.is_ok().then(|| cx.node.copy().position());
         }
-        let is_current = lease.acts(now) || rights.is_trusted && thaws_on_promises(&cx.node, now);
-        let published = published.and_then(|()| rights.prolong(now, lease.runs_until, is_current));
-        let had_failed = std::mem::replace(&mut rights.has_failed, published.is_err());
+        let is_current = lease.acts(now) || self.is_trusted && thaws_on_promises(&cx.node, now);
+        let published = published.and_then(|()| self.prolong(now, lease.runs_until, is_current));
+        let had_failed = std::mem::replace(&mut self.has_failed, published.is_err());
         if let (Err(why), false) = (published, had_failed) {
             let why = format!(
                 "programs cannot check their lease because {} cannot be updated: {why}",
-                rights.dir.display()
+                self.dir.display()
             );
             cx.journal
                 .log_event(event_text::trouble_event("state", why));
         }
+    }
+}
+
+impl Part for Rights {
+    type Uses<'a> = ();
+
+    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
+        self.publish(cx);
+        // Any promise may allow a thaw.
+        let lags = self.until < cx.node.lease().runs_until;
+        wait.on(Topics::RENEWAL | Topics::STANDING | Topics::INPUT.only_if(lags));
     }
 }
 

@@ -7,6 +7,7 @@ mod file;
 pub(crate) mod latency;
 
 use crate::base::question::Question;
+use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, clock, event_text};
 use crate::disks::hosting::Hosting;
 use crate::groups::monitors::MonitorEvent;
@@ -19,6 +20,7 @@ use quorum_core::health_check::CheckOutput;
 use quorum_core::history::internal::{self, Scene, Tracker};
 use quorum_core::history::{ROOT, Update};
 use quorum_core::ids::NodeNumber;
+use quorum_core::internal::Timed;
 use quorum_core::internal::{ServicePart, ServiceRequests};
 use quorum_core::level::Level;
 use quorum_core::node::{Answer, Message, Node};
@@ -51,8 +53,8 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 /// cluster.
 const SNAPSHOT_DELAY_PER_GROUP: Duration = Duration::from_micros(500);
 
-/// Interval at which a node without a lease notes the unreachable machines.
-const UNREACHABLE_INTERVAL: Duration = Duration::from_millis(250);
+/// Interval at which a member notes that its owner reaches the peers that it does not hear itself.
+const VOUCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// This node's part in recording the history.
 pub(crate) struct Recorder {
@@ -65,12 +67,10 @@ pub(crate) struct Recorder {
     in_flight: Option<usize>,
     /// The nodes that need a snapshot.
     uninformed: BTreeSet<NodeNumber>,
-    /// The number of peers in the owner's last roster.
-    listed: usize,
     next_submit: Instant,
     next_snapshot: Instant,
     next_save: Instant,
-    next_unreachable: Instant,
+    next_vouch: Instant,
 }
 
 impl Recorder {
@@ -97,29 +97,24 @@ impl Recorder {
             queue,
             in_flight: None,
             uninformed: BTreeSet::new(),
-            listed: 0,
             next_submit: Instant::ZERO,
             next_snapshot: Instant::ZERO,
             next_save: Instant::ZERO,
-            next_unreachable: Instant::ZERO,
+            next_vouch: Instant::ZERO,
         })
     }
 
-    /// Records a datagram before the node handles it. Returns whether the owner's roster has
-    /// grown or shrunk, which calls for a poll.
-    pub(crate) fn on_heartbeat(&mut self, cx: &Context, from: NodeNumber) -> bool {
-        let listed_before = self.listed;
-        if cx.node.relies_on_rosters() && cx.node.expects_heartbeats_from(from) {
-            self.listed = cx.node.others().filter(|peer| peer.heard).count();
-        }
+    /// Records a datagram before the node handles it.
+    pub(crate) fn on_heartbeat(&mut self, cx: &Context, from: NodeNumber) {
         self.tracker.on_heartbeat(now(), from);
         self.latency.on_heartbeat(cx, from);
-        self.listed != listed_before
     }
 
-    /// Records the current lease and owner, by which later outages are dated.
-    pub(crate) fn follow_lease(&mut self, cx: &Context) {
-        internal::follow(&mut self.tracker, &cx.node, now());
+    /// Records the current lease and owner, by which later outages are dated. Returns whether this
+    /// part must run.
+    pub(crate) fn follow_lease(&mut self, cx: &Context, at: Instant) -> bool {
+        internal::follow(&mut self.tracker, &cx.node, at);
+        internal::needs_observation(&self.tracker)
     }
 
     /// Records a monitor's event before the node handles it.
@@ -195,43 +190,6 @@ impl Recorder {
         }
     }
 
-    /// Observes the node, and sends and stores whatever is due. Returns whether it has submitted a
-    /// request, after which the node has new outputs.
-    pub(crate) fn poll(&mut self, cx: &mut Context, hosting: &Hosting) -> bool {
-        let scene = scene(cx.me, &cx.node);
-        let at = scene.at;
-        self.tracker.observe(&scene);
-        let freezes = self.tracker.take_freezes();
-        // The lease can return before the next periodic sample, so each freeze takes its own.
-        let has_new_freeze = freezes.iter().any(|(_, is_frozen)| *is_frozen);
-        if has_new_freeze || (at >= scene.lease.runs_until && at >= self.next_unreachable) {
-            self.next_unreachable = at + UNREACHABLE_INTERVAL;
-            // A service that has just started has not heard from anybody yet.
-            if cx.node.has_been_member() {
-                self.tracker
-                    .on_unreachable(&hosting.unreachable_machines(cx));
-            }
-        }
-        for (group, is_frozen) in freezes {
-            events::log_freeze(cx, &group, is_frozen);
-        }
-        self.uninformed
-            .extend(internal::take_recipients(&mut self.tracker, &cx.node));
-        if self.tracker.take_should_save() {
-            self.next_save = at;
-        }
-        self.queue.extend(self.tracker.take_updates());
-        self.queue.truncate(QUEUE_MAX);
-        if at >= self.next_snapshot && (at >= self.next_save || !self.uninformed.is_empty()) {
-            self.publish_snapshot(cx);
-        }
-        let submits = !self.queue.is_empty() && self.in_flight.is_none() && at >= self.next_submit;
-        if submits {
-            self.submit(cx);
-        }
-        submits
-    }
-
     fn publish_snapshot(&mut self, cx: &mut Context) {
         let (at, views) = (now(), cx.node.views());
         let snapshot = self.tracker.snapshot(&scene(cx.me, &cx.node));
@@ -271,6 +229,49 @@ impl Recorder {
         let snapshot = self.tracker.snapshot(&scene);
         self.file.write(snapshot, &self.queue, &self.latency.log);
         self.file.close(cx.exit.forget_cluster);
+    }
+}
+
+impl Part for Recorder {
+    type Uses<'a> = &'a Hosting;
+
+    /// Observes the node, and sends and stores whatever is due.
+    fn handle(&mut self, cx: &mut Context, hosting: Self::Uses<'_>, wait: &mut Wait<'_>) {
+        let scene = scene(cx.me, &cx.node);
+        let at = scene.at;
+        self.tracker.observe(&scene);
+        let freezes = self.tracker.take_freezes();
+        // The lease may have returned before the freeze is reported.
+        let has_new_freeze = freezes.iter().any(|(_, is_frozen)| *is_frozen);
+        let has_lease = scene.lease.runs(at);
+        // A service that has just started has not heard from anybody yet.
+        if (has_new_freeze || !has_lease) && cx.node.has_been_member() {
+            self.tracker
+                .on_unreachable(&hosting.unreachable_machines(cx));
+        }
+        for (group, is_frozen) in freezes {
+            events::log_freeze(cx, &group, is_frozen);
+        }
+        self.uninformed
+            .extend(internal::take_recipients(&mut self.tracker, &cx.node));
+        if self.tracker.take_should_save() {
+            self.next_save = at;
+        }
+        self.queue.extend(self.tracker.take_updates());
+        self.queue.truncate(QUEUE_MAX);
+        if (at >= self.next_save || !self.uninformed.is_empty())
+            && wait.has_passed(self.next_snapshot)
+        {
+            self.publish_snapshot(cx);
+        }
+        if !self.queue.is_empty() && self.in_flight.is_none() && wait.has_passed(self.next_submit) {
+            self.submit(cx);
+        }
+        if cx.node.relies_on_rosters() || cx.node.others().any(|peer| !peer.heard) {
+            wait.is_due(&mut self.next_vouch, VOUCH_INTERVAL);
+        }
+        wait.until(self.tracker.timers().chain([self.next_save]));
+        wait.on(Topics::CLUSTER | Topics::REPORTS | Topics::HOSTS.only_if(!has_lease));
     }
 }
 

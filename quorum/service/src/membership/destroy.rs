@@ -3,6 +3,7 @@
 use crate::base::client::Ask;
 use crate::base::peer_query::{PeerQueries, Purpose};
 use crate::base::question::{Question, ReplyTo};
+use crate::base::schedule::{Part, Scheduled, Topics, Wait};
 use crate::base::{Context, event_text, question};
 use crate::disks::Disks;
 use quorum_api::admin::{Outcome, Problem};
@@ -13,6 +14,7 @@ use quorum_core::arbitration::Event;
 use quorum_core::coordination::destroy::{Destroy, Reply};
 use quorum_core::coordination::{Failure, Query, Replies};
 use quorum_core::disks::manager::{Slot, SlotEvent};
+use quorum_core::internal::Timed;
 use quorum_core::internal::outputs::DestroyStep;
 
 /// The state machine, and the handles for its deferred replies.
@@ -110,14 +112,20 @@ impl DestroyDriver {
             teardown.on_arbiter_stopped(slot, how);
         }
     }
+}
+
+impl Part for DestroyDriver {
+    type Uses<'a> = (&'a Disks, &'a mut Scheduled<PeerQueries>);
 
     /// Advances the teardown, if one is in progress.
-    pub(crate) fn poll(&mut self, cx: &mut Context, disks: &Disks, queries: &mut PeerQueries) {
+    fn handle(&mut self, cx: &mut Context, (disks, queries): Self::Uses<'_>, wait: &mut Wait<'_>) {
         let Some(teardown) = self.machine.teardown() else {
             return;
         };
         let is_last = !cx.node.others().any(|other| other.heard);
         let due = teardown.poll(now(), disks.are_idle(), is_last);
+        wait.until(teardown.timers());
+        wait.on(Topics::INPUT);
         if let (Some(is_clean), Some(reply_to)) = (due.reply, self.reply_to) {
             queries.reply_now(cx, reply_to, &is_clean);
         }

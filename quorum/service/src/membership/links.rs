@@ -4,6 +4,7 @@ use super::incarnations::{Incarnations, SenderKind};
 use super::twin_notice;
 use crate::base::conditions::reported::contention::Fault;
 use crate::base::node_faults::{NodeFault, Reporter};
+use crate::base::schedule::{Part, Scheduled, Topics, Wait};
 use crate::base::{Context, clock, event_text};
 use crate::disks::Disks;
 use crate::membership::versions::Reports;
@@ -34,6 +35,9 @@ const ADDRESS_CHANGE_GRACE: Duration = Duration::from_secs(3);
 /// all nodes, and many links change together.
 const REPORT_INTERVAL_PER_PEER: Duration = Duration::from_millis(50);
 
+/// Shortest interval between two runs in a large cluster, where each visits every peer.
+const QUIET_RUN_INTERVAL_MIN: Duration = Duration::from_millis(90);
+
 /// How long beyond a lease an evicted node may take to apply its eviction.
 const EVICTION_GRACE: Duration = Duration::from_secs(3);
 
@@ -56,11 +60,11 @@ pub(crate) struct Links {
     incarnations: Incarnations,
     /// The evicted nodes that are still accepted, so that they receive their eviction.
     departing: BTreeMap<NodeNumber, Departure>,
-    /// The keys that have been removed from the cluster since [`Self::complete_evictions`].
+    /// The keys that have been removed from the cluster since the last run.
     removed: Vec<Fingerprint>,
     /// Number of notices that this node has sent to clones.
     twin_notices: u64,
-    /// Whether a peer has reported that this machine is a clone, since the last poll.
+    /// Whether a peer has reported that this machine is a clone, since the last run.
     is_reported_as_twin: bool,
     /// The addresses that this host has from its own configuration.
     pub(crate) on_host: Vec<HostAddress>,
@@ -70,7 +74,7 @@ pub(crate) struct Links {
     pub(crate) has_unreported_change: bool,
     next_report: Instant,
     /// The nodes whose addresses are changing, each with the time at which the change began.
-    pub(super) moving: BTreeMap<NodeNumber, Instant>,
+    moving: BTreeMap<NodeNumber, Instant>,
 }
 
 impl Links {
@@ -93,10 +97,6 @@ impl Links {
         }
     }
 
-    pub(crate) fn has_peers(&self) -> bool {
-        !self.peers.is_empty()
-    }
-
     /// Returns whether the cluster is so large that idle connections carry no keep-alives.
     fn are_connections_quiet(&self) -> bool {
         self.peers.len() >= SMALL_CLUSTER_NODES_MAX
@@ -117,7 +117,7 @@ impl Links {
     /// Has the connections between the owner and its members dialled first, and probed while they
     /// are idle. Also watches each reachable peer without a connection, which shortens the pause
     /// between dials.
-    pub(crate) fn watch_connections(&mut self, cx: &Context) {
+    fn watch_connections(&mut self, cx: &Context) {
         if !self.are_connections_quiet() {
             return;
         }
@@ -154,6 +154,7 @@ impl Links {
             // A peer that has restarted may have met the clone first, but an owner's lease decides.
             self.is_reported_as_twin |=
                 own == Some(clone) && cx.node.lease().runs_until == Instant::ZERO;
+            cx.news |= Topics::PEERS.only_if(self.is_reported_as_twin);
             return;
         }
         let (packet, level) = match Packet::from_bytes(&beat.bytes) {
@@ -174,8 +175,12 @@ impl Links {
             // Reconnect to the restarted peer. If its service was killed, the old connection was
             // never closed and would lose messages for a long time.
             SenderKind::Restarted => cx.records.redial(beat.from),
-            SenderKind::Ignored => return self.notify_clone(cx, beat.from, incarnation, level),
+            SenderKind::Ignored => {
+                cx.news |= Topics::PEERS;
+                return self.notify_clone(cx, beat.from, incarnation, level);
+            }
             SenderKind::Cloned(here, there) => {
+                cx.news |= Topics::PEERS;
                 let name = cx.name_of(beat.from);
                 cx.journal
                     .log_event(event_text::cloned_node_event(&name, here, there));
@@ -202,7 +207,12 @@ impl Links {
     }
 
     /// Reports the clones of other nodes, and withdraws if this machine is one.
-    pub(crate) fn poll_twins(&mut self, cx: &mut Context, disks: &mut Disks) {
+    fn report_twins(
+        &mut self,
+        cx: &mut Context,
+        disks: &mut Scheduled<Disks>,
+        wait: &mut Wait<'_>,
+    ) {
         if std::mem::take(&mut self.is_reported_as_twin) {
             disks.withdraw_as_twin(now() + self.incarnations.clone_timeout());
         }
@@ -210,16 +220,17 @@ impl Links {
             let (peer, address) = (cx.name_of(peer), address.to_string());
             NodeFault::Contention(Fault::PeerHasTwin { peer, address })
         }));
+        wait.until((!faults.is_empty()).then(|| now() + self.incarnations.clone_timeout()));
         cx.node_faults.set(Reporter::Twins, faults);
     }
 
     /// Publishes what this node can reach, if that has changed.
-    pub(crate) fn report_changed_links(&mut self, cx: &mut Context, probed: &Findings) {
-        let at = now();
-        if at >= self.next_report && std::mem::take(&mut self.has_unreported_change) {
+    fn report_changed_links(&mut self, cx: &mut Context, probed: &Findings, wait: &mut Wait<'_>) {
+        if self.has_unreported_change && wait.has_passed(self.next_report) {
+            self.has_unreported_change = false;
             if self.are_connections_quiet() {
                 let peers = u32::try_from(self.peers.len()).unwrap_or(u32::MAX);
-                self.next_report = at + REPORT_INTERVAL_PER_PEER * peers;
+                self.next_report = now() + REPORT_INTERVAL_PER_PEER * peers;
             }
             self.update_networks(cx, probed);
         }
@@ -329,17 +340,6 @@ impl Links {
         self.departing.contains_key(&node)
     }
 
-    /// Drops the evicted nodes that have applied their eviction or have run out of time, and ends
-    /// the invitations with which they had joined.
-    pub(crate) fn complete_evictions(&mut self, cx: &Context, invitations: &Invitations) {
-        if !self.departing.is_empty() {
-            self.update_peers(cx);
-        }
-        for machine in self.removed.drain(..) {
-            revoke_used(invitations, now(), machine);
-        }
-    }
-
     pub(crate) fn update_peers(&mut self, cx: &Context) {
         let views = cx.node.views();
         let mut peers = listed_peers(views, cx.node.copy().position(), &cx.seat);
@@ -364,6 +364,38 @@ impl Links {
                 .log_event(event_text::trouble_event("network", why.to_string()));
         }
         self.peers = peers;
+    }
+}
+
+impl Part for Links {
+    type Uses<'a> = (&'a Findings, &'a Invitations, &'a mut Scheduled<Disks>);
+
+    fn handle(
+        &mut self,
+        cx: &mut Context,
+        (probed, invitations, disks): Self::Uses<'_>,
+        wait: &mut Wait<'_>,
+    ) {
+        if !self.departing.is_empty() || !self.moving.is_empty() {
+            self.update_peers(cx);
+        }
+        for machine in self.removed.drain(..) {
+            revoke_used(invitations, now(), machine);
+        }
+        self.watch_connections(cx);
+        self.report_changed_links(cx, probed, wait);
+        self.report_twins(cx, disks, wait);
+        wait.until(
+            self.moving
+                .values()
+                .map(|since| *since + ADDRESS_CHANGE_GRACE),
+        );
+        wait.until(self.departing.values().map(|one| one.until));
+        // Any heartbeat of an evicted node may show that it has applied its eviction.
+        wait.on(Topics::CLUSTER | Topics::INPUT.only_if(!self.departing.is_empty()));
+        if self.are_connections_quiet() {
+            wait.at_most_every(QUIET_RUN_INTERVAL_MIN);
+        }
     }
 }
 

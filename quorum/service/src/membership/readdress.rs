@@ -9,9 +9,9 @@
 //! is a clone, the entry may describe the original machine.
 
 use crate::base::client::Ask;
+use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::throttle::ReportThrottle;
 use crate::base::{Context, event_text};
-use crate::membership::links::Links;
 use quorum_api::admin::Problem;
 use quorum_api::requests::{Reseat, SetNode, Taken};
 use quorum_arbiter::host::now;
@@ -26,8 +26,12 @@ use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 use std::time::Duration;
 
-/// Interval between checks of this node's name and addresses.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Delay before the first step. A restart must not cut off the node's report that it has applied
+/// the change.
+const FIRST_STEP_DELAY: Duration = Duration::from_millis(500);
+
+/// Interval between further steps, or attempts at one.
+const STEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the requested change, in a form that earlier versions understand whenever possible.
 pub(crate) fn set_node_verb(request: SetNode) -> Result<Verb, Problem> {
@@ -101,7 +105,8 @@ fn can_listen(seat: &Seat, new: &Seat) -> io::Result<()> {
 pub(crate) struct SeatSync {
     /// Whether the other nodes still have to be notified of this node's new addresses.
     must_announce: bool,
-    next_poll: Instant,
+    /// When the next step is due, if one is needed.
+    step_at: Option<Instant>,
     error: ReportThrottle,
 }
 
@@ -109,21 +114,26 @@ impl SeatSync {
     pub(crate) fn new(state_dir: &Path) -> Self {
         Self {
             must_announce: Seat::has_unannounced_addresses(state_dir),
-            next_poll: now(),
+            step_at: None,
             error: ReportThrottle::default(),
         }
     }
 
-    /// Keeps this machine's name and addresses consistent with the database.
-    pub(crate) fn poll(&mut self, cx: &mut Context, links: &mut Links, has_open_requests: bool) {
+    fn report_seat_error(&mut self, cx: &Context, why: &str) {
+        if self.error.should_report(now(), why) {
+            cx.journal
+                .log_event(event_text::trouble_event("network", why.to_owned()));
+        }
+    }
+}
+
+impl Part for SeatSync {
+    /// Returns whether clients are waiting for replies.
+    type Uses<'a> = &'a dyn Fn() -> bool;
+
+    fn handle(&mut self, cx: &mut Context, has_open_requests: Self::Uses<'_>, wait: &mut Wait<'_>) {
         let at = now();
-        if at < self.next_poll {
-            return;
-        }
-        self.next_poll = at + POLL_INTERVAL;
-        if !links.moving.is_empty() {
-            links.update_peers(cx);
-        }
+        wait.on(Topics::DATABASE | Topics::STANDING);
         if !matches!(cx.node.role(at), Role::Member { .. } | Role::Owner { .. }) {
             return;
         }
@@ -137,17 +147,24 @@ impl SeatSync {
                     next_sync_step(&cx.seat, self.must_announce, own)?,
                 ))
             });
+        let Some(step) = step else {
+            self.step_at = None;
+            return self.error.reset();
+        };
+        let step_at = self.step_at.get_or_insert(at + FIRST_STEP_DELAY);
+        if !wait.is_due(step_at, STEP_INTERVAL) {
+            return;
+        }
         match step {
-            None => self.error.reset(),
             // A request is already pending.
-            Some((_, Step::Announce(_))) if cx.changes.has_proposals() => {}
-            Some((name, Step::Announce(addresses))) => {
+            (_, Step::Announce(_)) if cx.changes.has_proposals() => {}
+            (name, Step::Announce(addresses)) => {
                 let verb = set_addresses(&name, addresses);
                 let reason = format!("the address of {name} has changed");
                 cx.propose(verb, name, reason);
             }
-            Some((_, Step::Announced)) => {
-                // If this fails, the next poll retries.
+            (_, Step::Announced) => {
+                // If this fails, the step is repeated.
                 let noted = Seat::set_address_changed(&cx.places.state, false);
                 self.must_announce = noted.is_err();
                 if let Err(why) = noted {
@@ -155,8 +172,8 @@ impl SeatSync {
                 }
             }
             // Delay the restart until the running service has replied to all pending requests.
-            Some((_, Step::Follow(_))) if has_open_requests || cx.changes.has_proposals() => {}
-            Some((_, Step::Follow(seat))) => match can_listen(&cx.seat, &seat) {
+            (_, Step::Follow(_)) if has_open_requests() || cx.changes.has_proposals() => {}
+            (_, Step::Follow(seat)) => match can_listen(&cx.seat, &seat) {
                 Ok(()) => {
                     cx.exit.next_seat = Some(*seat);
                     (cx.exit.restart, cx.exit.requested) = (true, true);
@@ -167,13 +184,6 @@ impl SeatSync {
                      ANOTHER"
                 )),
             },
-        }
-    }
-
-    fn report_seat_error(&mut self, cx: &Context, why: &str) {
-        if self.error.should_report(now(), why) {
-            cx.journal
-                .log_event(event_text::trouble_event("network", why.to_owned()));
         }
     }
 }

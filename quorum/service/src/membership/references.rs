@@ -2,6 +2,7 @@
 
 use crate::base::conditions::{ClusterDetails, Condition};
 use crate::base::evidence::ProbeThread;
+use crate::base::schedule::Wait;
 use crate::base::{Context, event_text};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
@@ -18,7 +19,6 @@ use std::time::Duration;
 
 /// How long a reference has to reply. The rest of a round is left for collecting the outcome.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(800);
-const LATE_ROUND_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Probes the references on another thread, one round at a time.
 #[derive(Default)]
@@ -37,28 +37,23 @@ struct Round {
 impl ReferenceProber {
     /// Collects a finished round and starts the next when it is due. Returns whether this node's
     /// reports have changed.
-    pub(crate) fn poll(&mut self, cx: &Context) -> bool {
-        if now() < self.next_round {
+    pub(crate) fn poll(&mut self, cx: &Context, wait: &mut Wait<'_>) -> bool {
+        if self.round.is_some() && !wait.has_passed(self.next_round) {
             return false;
         }
         let before = self.reports();
         self.collect(cx);
-        match self.round {
-            Some(_) => self.next_round = now() + LATE_ROUND_POLL_INTERVAL,
-            None => self.start_round(cx),
+        if self.round.is_none() {
+            self.start_round(cx, wait);
         }
         self.reports() != before
-    }
-
-    pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        self.round.as_ref().map(|_| self.next_round)
     }
 
     pub(crate) fn reports(&self) -> BTreeMap<String, Reach> {
         self.tracker.reports()
     }
 
-    fn start_round(&mut self, cx: &Context) {
+    fn start_round(&mut self, cx: &Context, wait: &mut Wait<'_>) {
         let started = now();
         self.next_round = started + ROUND_INTERVAL;
         let networks = self.tracker.start_round(cx.node.views(), cx.node.reports());
@@ -69,7 +64,8 @@ impl ReferenceProber {
         let probed = networks.clone();
         let check = move || probe_references(&probed, REPLY_TIMEOUT);
         self.thread
-            .begin(&cx.probes, Probe::References, None, check);
+            .begin(&cx.probes, wait, Probe::References, None, check);
+        wait.until([self.next_round]);
         self.round = Some(Round { started, networks });
     }
 

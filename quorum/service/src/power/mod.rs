@@ -11,12 +11,13 @@ pub(crate) mod preflight;
 pub(crate) mod requests;
 pub(crate) mod status;
 
+use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, Event, clock};
 use crate::secrets;
 use quorum_arbiter::host::now;
 use quorum_arbiter::keeper::deadline::Deadline;
-use quorum_core::Instant;
 use quorum_core::node::Node;
+use quorum_core::placement::Gap;
 use quorum_core::power::{Action, AgentResult, AgentRun, Device, PowerOutput};
 use quorum_core::secret::version_of;
 use quorum_resources::fence_agent::{Agent, Parameter};
@@ -32,8 +33,8 @@ const SECRET_PREFIX: &str = "secret:";
 /// An upper limit for one run. The core ends every run sooner.
 const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Interval between checks of whether a device's secret has changed.
-const SECRET_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Shortest interval between two readings of the checks' results.
+const RUN_INTERVAL_MIN: Duration = Duration::from_millis(250);
 
 pub(crate) struct FenceAgents {
     /// The `qctl` executable.
@@ -44,7 +45,8 @@ pub(crate) struct FenceAgents {
     validated: BTreeSet<String>,
     /// The version of each secret that an agent was given, or `None` if this node lacked it.
     used_secrets: BTreeMap<String, Option<String>>,
-    next_secret_poll: Instant,
+    /// The devices that fail their check, and the nodes that cannot be fenced.
+    pub(crate) gaps: Vec<(Gap, String)>,
 }
 
 /// The handle of a running agent. Dropping it kills the agent.
@@ -69,7 +71,7 @@ impl FenceAgents {
             running: BTreeMap::new(),
             validated: BTreeSet::new(),
             used_secrets: BTreeMap::new(),
-            next_secret_poll: Instant::ZERO,
+            gaps: Vec::new(),
         }
     }
 
@@ -103,11 +105,7 @@ impl FenceAgents {
     }
 
     /// Has the devices checked again when this node gets a new value of one of their secrets.
-    pub(crate) fn watch_secrets(&mut self, cx: &mut Context) {
-        if now() < self.next_secret_poll {
-            return;
-        }
-        self.next_secret_poll = now() + SECRET_POLL_INTERVAL;
+    fn watch_secrets(&mut self, cx: &mut Context) {
         let count = self.used_secrets.len();
         self.used_secrets.retain(|name, used| {
             held_version(cx, name).is_none_or(|held| used.as_deref() == Some(held))
@@ -166,6 +164,23 @@ impl FenceAgents {
             lease: None,
             cancelled: Arc::default(),
         })
+    }
+}
+
+impl Part for FenceAgents {
+    type Uses<'a> = ();
+
+    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
+        self.watch_secrets(cx);
+        let gaps = Vec::from_iter(status::gaps(cx));
+        cx.news |= Topics::GAPS.only_if(gaps != self.gaps);
+        self.gaps = gaps;
+        let mut nodes = cx.node.views().nodes.values();
+        let is_used = nodes.any(|node| !node.power.methods.is_empty() || node.power.request.is_some());
+        // The node checks devices and fences peers on its own, and has no output for the results.
+        let awaits_node = is_used || !self.gaps.is_empty();
+        wait.on(Topics::DATABASE | Topics::SECRETS | Topics::INPUT.only_if(awaits_node));
+        wait.at_most_every(RUN_INTERVAL_MIN);
     }
 }
 

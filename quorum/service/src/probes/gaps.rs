@@ -9,11 +9,13 @@ use crate::base::Context;
 use crate::base::conditions::reported::standby::Readiness;
 use crate::base::evidence::{ProbeThread, Probes};
 use crate::base::node_faults::{NodeFault, Reporter};
+use crate::base::schedule::{Part, Scheduled, Topics, Wait};
 use crate::disks::Disks;
 use crate::disks::hosting::{Hosting, votes};
 use crate::groups::strays::Strays;
 use crate::membership::links::Links;
 use crate::membership::references::ReferenceProber;
+use crate::power::FenceAgents;
 use crate::probes::missing_mounts::MountCheck;
 use crate::probes::overdue::OverdueProbes;
 use crate::probes::state_directory::Watcher;
@@ -29,7 +31,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Shortest interval between two runs, each of which visits every member.
+const RUN_INTERVAL_MIN: Duration = Duration::from_millis(250);
 
 /// Limits the size of the node's state.
 const DOUBTS_MAX: usize = 256;
@@ -50,18 +53,16 @@ const FIRST_PROBE_SPREAD: Duration = Duration::from_secs(16);
 
 #[derive(Default)]
 pub(crate) struct ReachabilityGaps {
-    next_poll: Instant,
     /// The unreachable members, each with the time at which it became unreachable.
     unreached: BTreeMap<NodeNumber, Instant>,
     /// The probes of the shared disks, by world-wide name.
     probes: BTreeMap<String, DiskProbe>,
     findings: Findings,
     state_directory: Watcher,
-    overdue: OverdueProbes,
     mounts: MountCheck,
     /// The groups for which this node asks to be tried last, because a rehearsal has failed.
     doubts: Vec<(Gap, String)>,
-    pub(crate) references: ReferenceProber,
+    references: ReferenceProber,
 }
 
 impl ReachabilityGaps {
@@ -84,7 +85,6 @@ impl ReachabilityGaps {
             )
         };
         self.doubts = found.faults.keys().take(DOUBTS_MAX).map(gap).collect();
-        self.next_poll = Instant::ZERO;
         let faults = found
             .faults
             .values()
@@ -111,7 +111,14 @@ struct DiskProbe {
 }
 
 impl DiskProbe {
-    fn advance(&mut self, cx: &Context, disks: &Disks, place: &DiskPlace, pause: Duration) {
+    fn advance(
+        &mut self,
+        cx: &Context,
+        disks: &Disks,
+        place: &DiskPlace,
+        pause: Duration,
+        wait: &mut Wait<'_>,
+    ) {
         let at = now();
         if let Some(result) = self.thread.take_result() {
             if let Ok(name) = &result {
@@ -124,57 +131,67 @@ impl DiskProbe {
                     .failure
                     .as_ref()
                     .map_or(pause, |_| PROBE_PAUSE_AFTER_FAILURE);
-        } else if !self.thread.is_running() && at >= self.probe_at {
+        }
+        if !self.thread.is_running() && wait.has_roughly_passed(self.probe_at) {
             let (finder, probed) = (disks.finder(cx), place.clone());
             let check = move || finder.probe(&probed);
-            self.thread
-                .begin(&cx.probes, Probe::QuorumDisk, Some(&place.wwid), check);
+            self.thread.begin(
+                &cx.probes,
+                wait,
+                Probe::QuorumDisk,
+                Some(&place.wwid),
+                check,
+            );
             self.probe_at = at;
+            wait.until((!self.thread.is_running()).then(|| at + PROBE_PAUSE_AFTER_FAILURE));
         }
     }
 
-    fn lasting_failure(&self) -> Option<String> {
+    fn lasting_failure(&self, wait: &mut Wait<'_>) -> Option<String> {
         let (since, why) = self.failure.clone()?;
-        (now() >= since + REPORT_FAILURE_AFTER).then_some(why)
+        wait.has_passed(since + REPORT_FAILURE_AFTER).then_some(why)
     }
 }
 
-impl ReachabilityGaps {
-    /// Updates the report of the disks and members that this node cannot reach. Only members report
-    /// such gaps.
-    pub(crate) fn poll(
-        &mut self,
-        cx: &mut Context,
-        links: &mut Links,
-        disks: &Disks,
-        hosting: &Hosting,
-        strays: &Strays,
-        https_fault: impl FnOnce() -> Option<HttpsFault>,
-    ) {
-        if self.references.poll(cx) {
+/// The parts from which the gaps are collected.
+pub(crate) struct GapSources<'a> {
+    pub(crate) disks: &'a Disks,
+    pub(crate) hosting: &'a Hosting,
+    pub(crate) fence_agents: &'a FenceAgents,
+    pub(crate) strays: &'a Strays,
+    pub(crate) overdue: &'a OverdueProbes,
+    pub(crate) https_fault: &'a dyn Fn() -> Option<HttpsFault>,
+}
+
+impl Part for ReachabilityGaps {
+    type Uses<'a> = (GapSources<'a>, &'a mut Scheduled<Links>);
+
+    /// Updates the node's gaps. Only members report the disks and members that they cannot reach.
+    fn handle(&mut self, cx: &mut Context, (sources, links): Self::Uses<'_>, wait: &mut Wait<'_>) {
+        wait.on(Topics::CLUSTER | Topics::GAPS | Topics::HOSTS);
+        wait.at_most_every(RUN_INTERVAL_MIN);
+        if self.references.poll(cx, wait) {
             self.findings.references = self.references.reports();
             links.update_networks(cx, &self.findings);
         }
-        let at = now();
-        if at < self.next_poll {
-            return;
-        }
-        self.next_poll = at + POLL_INTERVAL;
-        let mut found = BTreeMap::from_iter(self.state_directory.gap());
-        let https = https_fault();
+        let mut found = BTreeMap::from_iter(self.state_directory.gap(wait));
+        let https = (sources.https_fault)();
         let is_https_down = matches!(https, Some(HttpsFault::NotServed(_)));
         found.extend(https.map(|fault| (Gap::Certificate, fault.into_text())));
-        found.extend(crate::power::status::gaps(cx));
-        found.extend(self.mounts.poll(cx));
-        found.extend(strays.gaps());
+        found.extend(sources.fence_agents.gaps.iter().cloned());
+        found.extend(self.mounts.poll(cx, wait));
+        found.extend(sources.strays.gaps.iter().cloned());
         found.extend(self.doubts.iter().cloned());
-        self.overdue.poll(cx);
-        found.extend(self.overdue.gaps());
-        if let Role::Member { owner } = cx.node.role(at) {
-            found.extend(self.unreached_members(cx, owner));
-            found.extend(hosting.unreached_hosted_disks(cx, REPORT_FAILURE_AFTER));
+        found.extend(sources.overdue.gaps());
+        if let Role::Member { owner } = cx.node.role(now()) {
+            found.extend(self.unreached_members(cx, owner, wait));
+            found.extend(
+                sources
+                    .hosting
+                    .unreached_hosted_disks(cx, REPORT_FAILURE_AFTER),
+            );
             if cx.node.views().uses_disk(&cx.seat.own_name) {
-                found.extend(self.unreached_shared_disks(cx, disks));
+                found.extend(self.unreached_shared_disks(cx, sources.disks, wait));
             }
         } else {
             self.unreached.clear();
@@ -186,8 +203,15 @@ impl ReachabilityGaps {
             links.has_unreported_change = true;
         }
     }
+}
 
-    fn unreached_members(&mut self, cx: &Context, owner: NodeNumber) -> Vec<(Gap, String)> {
+impl ReachabilityGaps {
+    fn unreached_members(
+        &mut self,
+        cx: &Context,
+        owner: NodeNumber,
+        wait: &mut Wait<'_>,
+    ) -> Vec<(Gap, String)> {
         let (at, before) = (now(), std::mem::take(&mut self.unreached));
         let nodes = cx.node.views().nodes.values();
         let members = nodes.filter(|node| node.life.is_some() && !node.evicted);
@@ -200,7 +224,8 @@ impl ReachabilityGaps {
             let since = before.get(&node.number).copied().unwrap_or(at);
             self.unreached.insert(node.number, since);
             let address = node.addresses.first().and_then(|text| text.parse().ok());
-            if let Some(address) = address.filter(|_| at >= since + REPORT_FAILURE_AFTER) {
+            if let Some(address) = address.filter(|_| wait.has_passed(since + REPORT_FAILURE_AFTER))
+            {
                 let port = SocketAddr::port(&address).saturating_add(u16::from(has_heartbeats));
                 let why = format!("check that UDP port {port} is open between them");
                 gaps.push((Gap::Node(node.name.clone()), why));
@@ -209,7 +234,12 @@ impl ReachabilityGaps {
         gaps
     }
 
-    fn unreached_shared_disks(&mut self, cx: &Context, disks: &Disks) -> Vec<(Gap, String)> {
+    fn unreached_shared_disks(
+        &mut self,
+        cx: &Context,
+        disks: &Disks,
+        wait: &mut Wait<'_>,
+    ) -> Vec<(Gap, String)> {
         let nodes = u32::try_from(cx.node.views().nodes.len()).unwrap_or(u32::MAX);
         let pause = PROBE_PAUSE_PER_NODE * nodes;
         let first_pause = FIRST_PROBE_AFTER + FIRST_PROBE_SPREAD * u32::from(cx.me.0) / 256;
@@ -221,9 +251,9 @@ impl ReachabilityGaps {
                 thread: ProbeThread::default(),
                 failure: None,
             });
-            probe.advance(cx, disks, &place, pause);
+            probe.advance(cx, disks, &place, pause, wait);
             let gap = || Gap::Disk(place.wwid.clone());
-            gaps.extend(probe.lasting_failure().map(|why| (gap(), why)));
+            gaps.extend(probe.lasting_failure(wait).map(|why| (gap(), why)));
             self.probes.insert(place.wwid, probe);
         }
         gaps

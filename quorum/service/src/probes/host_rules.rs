@@ -6,7 +6,7 @@ use crate::base::Context;
 use crate::base::conditions::reported::host_rule::Fault;
 use crate::base::evidence::ProbeThread;
 use crate::base::node_faults::{NodeFault, Reporter, compare_host_id};
-use quorum_arbiter::host::now;
+use crate::base::schedule::{Part, Topics, Wait};
 use quorum_core::Instant;
 use quorum_core::internal::Probe;
 use quorum_core::resource::internal::{Source, records};
@@ -24,14 +24,19 @@ type Findings = (Vec<Fault>, Option<u32>);
 pub(crate) struct HostRules {
     next_check: Instant,
     thread: ProbeThread<Findings>,
+    /// Whether the last check had no volumes, and the database has not changed since.
+    is_idle: bool,
 }
 
-impl HostRules {
+impl Part for HostRules {
+    type Uses<'a> = ();
+
     /// Starts a check if one is due, and reports the result of the previous one.
-    pub(crate) fn poll(&mut self, cx: &mut Context) {
+    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
+        self.is_idle &= !wait.has_news(Topics::DATABASE);
         let mut found = self.thread.take_result();
-        if !self.thread.is_running() && now() >= self.next_check {
-            self.next_check = now() + INTERVAL;
+        if !self.is_idle && !self.thread.is_running() && wait.is_due(&mut self.next_check, INTERVAL)
+        {
             let volumes = BTreeSet::from_iter(records(cx.node.views()).flat_map(|record| {
                 let sources = record.sources.iter().filter(|one| one.is_activated());
                 sources.map(|one| (record.group.clone(), one.clone()))
@@ -41,13 +46,17 @@ impl HostRules {
                 group.is_some_and(|one| one.only.is_empty() || one.only.contains(&cx.seat.own_name))
             };
             let volumes = Vec::from_iter(volumes.into_iter().filter(may_run_here));
-            if volumes.is_empty() {
+            self.is_idle = volumes.is_empty();
+            if self.is_idle {
                 (found, self.thread) = (Some(Findings::default()), ProbeThread::default());
             } else {
                 self.thread
-                    .begin(&cx.probes, Probe::HostRules, None, move || check(&volumes));
+                    .begin(&cx.probes, wait, Probe::HostRules, None, move || {
+                        check(&volumes)
+                    });
             }
         }
+        wait.on(Topics::DATABASE.only_if(self.is_idle));
         if let Some((mut faults, id)) = found {
             faults.extend(compare_host_id(cx, id).map(|other| Fault::SameHostId { other }));
             cx.node_faults.set(

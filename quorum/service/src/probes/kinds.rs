@@ -2,7 +2,7 @@
 
 use crate::base::Context;
 use crate::base::node_faults::{NodeFault, Reporter};
-use quorum_arbiter::host::now;
+use crate::base::schedule::{Part, Topics, Wait};
 use quorum_core::views::Group;
 use quorum_core::{Instant, SharedMap};
 use quorum_resources::kinds::internal::{has_probe, type_faults};
@@ -14,7 +14,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The schedule of the probes of all resource types.
 #[derive(Default)]
 pub(crate) struct TypeProbes {
-    /// The groups at the last poll.
+    /// The groups at the last run.
     known: SharedMap<String, Group>,
     /// The groups on this node that have a resource with a probe.
     probed: BTreeSet<String>,
@@ -24,26 +24,24 @@ pub(crate) struct TypeProbes {
     next_check: Instant,
 }
 
-impl TypeProbes {
+impl Part for TypeProbes {
+    type Uses<'a> = ();
+
     /// Runs the probes if they are due. They read only the runtime directory, so they cannot hang.
-    ///
-    /// The caller polls at [`Self::next_deadline`], and after each change of the groups.
-    pub(crate) fn poll(&mut self, cx: &mut Context) {
+    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
         self.follow_groups(cx);
-        if self.next_deadline().is_some_and(|due| now() >= due) {
-            self.next_check = now() + INTERVAL;
+        wait.on(Topics::DATABASE);
+        let is_needed = !self.is_clear || !self.probed.is_empty();
+        if is_needed && wait.is_due(&mut self.next_check, INTERVAL) {
             let faults = type_faults(&cx.seat.name);
             self.is_clear = faults.is_empty();
             let faults = faults.into_iter().map(NodeFault::ResourceType);
             cx.node_faults.set(Reporter::ResourceTypes, faults);
         }
     }
+}
 
-    /// Returns the time of the next check, or `None` while there is nothing to check.
-    pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        (!self.is_clear || !self.probed.is_empty()).then_some(self.next_check)
-    }
-
+impl TypeProbes {
     fn follow_groups(&mut self, cx: &Context) {
         let groups = &cx.node.views().groups;
         let changed = groups.changed_since(&self.known);

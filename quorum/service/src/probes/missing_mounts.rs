@@ -6,7 +6,7 @@
 use crate::base::Context;
 use crate::base::conditions::{Condition, NodeDetails};
 use crate::base::evidence::{Evidence, ProbeThread};
-use quorum_arbiter::host::now;
+use crate::base::schedule::Wait;
 use quorum_core::Instant;
 use quorum_core::fencing::UnfencedStorage;
 use quorum_core::internal::Probe;
@@ -35,7 +35,11 @@ pub(crate) struct MountCheck {
 
 impl MountCheck {
     /// Starts a check if one is due, and returns the result of the last one.
-    pub(crate) fn poll(&mut self, cx: &Context) -> impl Iterator<Item = (Gap, String)> {
+    pub(crate) fn poll(
+        &mut self,
+        cx: &Context,
+        wait: &mut Wait<'_>,
+    ) -> impl Iterator<Item = (Gap, String)> + use<'_> {
         match self.thread.take_result() {
             Some(Ok(missing)) => (self.missing, self.failing) = (missing, None),
             Some(Err(_)) => {
@@ -44,22 +48,20 @@ impl MountCheck {
             }
             None => {}
         }
-        if !self.thread.is_running() && now() >= self.next {
-            self.next = now() + CHECK_INTERVAL;
-            let views = cx.node.views();
-            if views
-                .groups_in(Subset::WithDeclaredStorage)
-                .next()
-                .is_some()
-            {
-                let (views, me) = (views.clone(), cx.name_of(cx.me));
-                let check = move || local_paths(required_paths(&views, &me));
-                self.thread.begin(&cx.probes, Probe::Mounts, None, check);
-            } else {
-                self.missing.clear();
-                self.failing = None;
-                self.thread = ProbeThread::default();
+        let views = cx.node.views();
+        if views
+            .groups_in(Subset::WithDeclaredStorage)
+            .next()
+            .is_none()
+        {
+            if !self.thread.is_running() {
+                *self = Self::default();
             }
+        } else if !self.thread.is_running() && wait.is_due(&mut self.next, CHECK_INTERVAL) {
+            let (views, me) = (views.clone(), cx.name_of(cx.me));
+            let check = move || local_paths(required_paths(&views, &me));
+            self.thread
+                .begin(&cx.probes, wait, Probe::Mounts, None, check);
         }
         let reported = self.missing.iter().take(REPORTED_MAX);
         reported.map(|path| (Gap::Mount(path.clone()), "is not mounted".to_owned()))

@@ -8,6 +8,6 @@ pub(crate) mod initiators;
 pub(crate) mod kinds;
 pub(crate) mod missing_mounts;
 pub(crate) mod old_writes;
-mod overdue;
+pub(crate) mod overdue;
 pub(crate) mod state_directory;
 pub(crate) mod validity;

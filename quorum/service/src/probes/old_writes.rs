@@ -6,15 +6,14 @@
 
 use crate::base::conditions::reported::contention::Fault;
 use crate::base::node_faults::{NodeFault, Reporter};
+use crate::base::schedule::{Part, ResultSender, Results, Topics, Wait};
 use crate::base::{Context, clock, event_text};
 use crate::disks::{Disks, wwid_of};
-use quorum_arbiter::host::now;
 use quorum_arbiter::internal::setup::{DeviceStack, Writer};
 use quorum_arbiter::internal::threads;
 use quorum_core::Instant;
 use quorum_core::resource::internal::Disk;
 use quorum_resources::kinds::internal::{GroupMount, Store, fail_queued_writes};
-use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 use std::time::Duration;
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(2);
@@ -26,30 +25,33 @@ enum Finding {
     Group(String),
     /// The result of turning the queueing off or on.
     Queueing(Result<(), String>),
+    /// The round has ended.
+    Done,
 }
 
 #[derive(Default)]
 pub(crate) struct OldWrites {
     next_round: Instant,
-    round: Option<Receiver<Finding>>,
+    is_running: bool,
+    findings: Results<Finding>,
     last_error: Option<String>,
 }
 
-impl OldWrites {
-    pub(crate) fn poll(&mut self, cx: &mut Context, disks: &Disks) {
-        while let Some(round) = &self.round {
-            match round.try_recv() {
-                Ok(finding) => self.on_finding(cx, disks, finding),
-                Err(TryRecvError::Empty) => return,
-                Err(TryRecvError::Disconnected) => self.round = None,
-            }
+impl Part for OldWrites {
+    type Uses<'a> = &'a Disks;
+
+    fn handle(&mut self, cx: &mut Context, disks: Self::Uses<'_>, wait: &mut Wait<'_>) {
+        for finding in self.findings.take(wait) {
+            self.on_finding(cx, disks, finding);
         }
-        if now() < self.next_round {
+        if self.is_running {
             return;
         }
-        self.next_round = now() + ROUND_INTERVAL;
         if !cx.seat.disk.starts_with("/dev/") {
             cx.node_faults.set(Reporter::OldWrites, None);
+            return wait.on(Topics::DISKS);
+        }
+        if !wait.is_due(&mut self.next_round, ROUND_INTERVAL) {
             return;
         }
         let lost = disks.is_shut_out(cx).then(|| Disk {
@@ -57,13 +59,16 @@ impl OldWrites {
             name: cx.seat.disk.clone(),
             is_in_sysfs: true,
         });
-        let (store, (findings, round)) = (Store::of_quorum_disk(&cx.seat.name), channel());
+        let (store, findings) = (Store::of_quorum_disk(&cx.seat.name), self.findings.sender());
         let started = threads::spawn("old-writes", move || run_round(lost, &store, &findings));
-        self.round = started.is_ok().then_some(round);
+        self.is_running = started.is_ok();
     }
+}
 
+impl OldWrites {
     fn on_finding(&mut self, cx: &mut Context, disks: &Disks, finding: Finding) {
         match finding {
+            Finding::Done => self.is_running = false,
             Finding::Writer(writer) => {
                 let fault = writer.map(|writer| NodeFault::Contention(Fault::OldWrites { writer }));
                 cx.node_faults.set(Reporter::OldWrites, fault);
@@ -94,8 +99,8 @@ impl OldWrites {
 
 /// Works on the disk if it is `lost`. Restores the queueing once nothing is left to fail, also
 /// after a restart of the service. The findings go first, because the other steps may block.
-fn run_round(lost: Option<Disk>, store: &Store, findings: &Sender<Finding>) {
-    let report = |finding| drop(findings.send(finding));
+fn run_round(lost: Option<Disk>, store: &Store, findings: &ResultSender<Finding>) {
+    let report = |finding| findings.send(finding);
     let stack = DeviceStack::on(lost.iter().map(|disk| disk.name.as_str()));
     let writer = stack.find_writer();
     let mounts = match writer {
@@ -110,4 +115,5 @@ fn run_round(lost: Option<Disk>, store: &Store, findings: &Sender<Finding>) {
     let result = fail_queued_writes(store, unqueued.as_slice());
     report(Finding::Queueing(result.map_err(|why| why.to_string())));
     mounts.iter().for_each(GroupMount::shut_down);
+    report(Finding::Done);
 }

@@ -4,6 +4,7 @@ use crate::base::Context;
 use crate::base::conditions::reported::overdue::Fault;
 use crate::base::evidence::Evidence;
 use crate::base::node_faults::{NodeFault, Reporter, unreported_peers};
+use crate::base::schedule::{Part, Topics, Wait};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
@@ -12,21 +13,23 @@ use quorum_core::placement::Gap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which the evidence ages.
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(super) struct OverdueProbes {
-    next_poll: Instant,
+pub(crate) struct OverdueProbes {
+    next_tick: Instant,
     awaited_reports: BTreeMap<NodeNumber, Evidence>,
     gaps: BTreeSet<Gap>,
 }
 
-impl OverdueProbes {
-    pub(super) fn poll(&mut self, cx: &mut Context) {
-        if now() < self.next_poll {
+impl Part for OverdueProbes {
+    type Uses<'a> = ();
+
+    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
+        if !wait.is_due(&mut self.next_tick, TICK_INTERVAL) {
             return;
         }
-        self.next_poll = now() + POLL_INTERVAL;
         let mut before = std::mem::take(&mut self.awaited_reports);
         for peer in unreported_peers(cx) {
             let expect = || cx.probes.expect(Probe::PeerReport, Some(&cx.name_of(peer)));
@@ -35,12 +38,16 @@ impl OverdueProbes {
         }
         drop(before);
         let overdue = cx.probes.poll(now());
-        self.gaps = unchecked_gaps(&overdue);
+        let gaps = unchecked_gaps(&overdue);
+        cx.news |= Topics::GAPS.only_if(gaps != self.gaps);
+        self.gaps = gaps;
         let fault = |ProbeInstance { probe, target }| NodeFault::Overdue(Fault { probe, target });
         cx.node_faults
             .set(Reporter::Evidence, overdue.into_iter().map(fault));
     }
+}
 
+impl OverdueProbes {
     pub(super) fn gaps(&self) -> impl Iterator<Item = (Gap, String)> {
         self.gaps
             .iter()

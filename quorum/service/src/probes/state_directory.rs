@@ -5,13 +5,13 @@
 
 use crate::base::conditions::{Condition, NodeDetails};
 use crate::base::evidence::Probes;
+use crate::base::schedule::{Results, Wait};
 use nix::sys::statvfs::{FsFlags, statvfs};
 use quorum_core::internal::Probe;
 use quorum_core::placement::Gap;
 use quorum_core::placement::internal::Facts;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// Free space below which a directory counts as full.
@@ -55,19 +55,26 @@ pub(crate) fn conditions(seen: &Facts<'_>) -> impl Iterator<Item = Condition> {
 
 /// Checks a directory on its own thread, until it is dropped.
 #[derive(Default)]
-pub(crate) struct Watcher(Arc<Mutex<Option<String>>>);
+pub(crate) struct Watcher {
+    changes: Results<Option<String>>,
+    fault: Option<String>,
+}
 
 impl Watcher {
     pub(crate) fn start(probes: &Probes, directory: PathBuf) -> io::Result<Self> {
         let watcher = Self::default();
-        let shared = Arc::downgrade(&watcher.0);
+        let changes = watcher.changes.sender();
         let evidence = probes.expect(Probe::StateDirectory, None);
         std::thread::Builder::new()
             .name("state-directory".into())
             .spawn(move || {
-                while let Some(latest) = shared.upgrade() {
+                let mut known = None;
+                while changes.has_reader() {
                     let found = fault(&directory);
-                    *latest.lock().unwrap_or_else(PoisonError::into_inner) = found;
+                    if found != known {
+                        known.clone_from(&found);
+                        changes.send(found);
+                    }
                     evidence.renew(CHECK_INTERVAL);
                     std::thread::sleep(CHECK_INTERVAL);
                 }
@@ -75,13 +82,11 @@ impl Watcher {
         Ok(watcher)
     }
 
-    pub(crate) fn gap(&self) -> Option<(Gap, String)> {
-        let fault = self
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()?;
-        Some((Gap::StateDirectory, fault))
+    pub(crate) fn gap(&mut self, wait: &Wait<'_>) -> Option<(Gap, String)> {
+        if let Some(fault) = self.changes.take_last(wait) {
+            self.fault = fault;
+        }
+        Some((Gap::StateDirectory, self.fault.clone()?))
     }
 }
 

@@ -23,7 +23,7 @@ const EVICTION_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) struct WaitingJoiner {
     joiner: InvitedJoiner,
     request: JoinRequest,
-    until: Instant,
+    pub(super) until: Instant,
 }
 
 /// Handles a joiner that has presented a valid invitation.

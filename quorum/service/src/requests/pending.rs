@@ -15,6 +15,7 @@ use super::read_consistency::Barriers;
 use super::{access, consent, dry_run, joiners, late};
 use crate::base::changes::Goal;
 use crate::base::client::{Ask, Envelope, is_validation_only};
+use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, clock};
 use crate::disks::hosting::Hosting;
 use crate::membership::{joining, leaving};
@@ -27,16 +28,13 @@ use quorum_core::change::{Change, Verb, code};
 use quorum_core::completion::{Completion, Decision, Stage, Until};
 use quorum_core::ids::Position;
 use quorum_core::internal::outputs::CompletionStep;
-use quorum_core::internal::{ClientRequests, ServiceRequests};
+use quorum_core::internal::{ClientRequests, ServiceRequests, Timed};
 use quorum_core::node::internal::Consent;
 use quorum_core::node::{Answer, Request};
 use quorum_net::comms::InvitedJoiner;
 use quorum_net::invite::Invitations;
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-/// Interval at which pending requests are checked even without an update.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The origin of a change request.
 #[derive(Debug)]
@@ -103,6 +101,29 @@ impl PendingChange {
     pub(crate) fn for_joiner(joiner: InvitedJoiner, name: String) -> Self {
         let completion = Completion::new(Until::AppliedEverywhere, None);
         Self::new(Requester::Joiner(Box::new(joiner), name), completion)
+    }
+
+    /// Returns whether the request may have become complete, or has lost its client.
+    fn needs_poll(&mut self, wait: &Wait<'_>, at: Instant) -> bool {
+        let has_client_left = match &mut self.requester {
+            Requester::Client(ask) => !ask.reply.is_wanted_until_woken(wait.waker()),
+            Requester::Joiner(..) | Requester::Late(..) => false,
+        };
+        has_client_left
+            || self.stage.is_none()
+            || self.completion.needs_poll()
+            || self.completion.is_applied_everywhere()
+            || self.completion.timers().any(|time| time <= at)
+            || wait.has_news(Topics::DATABASE | Topics::STANDING)
+    }
+
+    /// Returns the changes that may complete the request.
+    fn awaited_topics(&self) -> Topics {
+        Topics::POSITION.only_if(self.completion.is_applied_everywhere())
+            | Topics::INPUT.only_if(matches!(
+                self.stage,
+                Some(Stage::Goal(_) | Stage::Stability)
+            ))
     }
 
     /// Carries out a decision. Returns the request if it must keep waiting.
@@ -223,8 +244,8 @@ pub(crate) struct PendingRequests {
     pub(crate) joiners: Vec<WaitingJoiner>,
     /// The replies that wait for the results of health checks, which nobody has requested yet.
     pub(crate) deferred: Vec<DeferredReply>,
-    /// When all requests are next checked for disconnected clients and timeouts.
-    next_poll: Instant,
+    /// The reads whose barriers have completed, which nobody has served yet.
+    pub(crate) ready_reads: Vec<Ask>,
 }
 
 impl PendingRequests {
@@ -282,13 +303,6 @@ impl PendingRequests {
         until.map_or(Duration::ZERO, |until| until.saturating_since(now))
     }
 
-    /// Submits the queued changes to the node, unless further requests are expected.
-    pub(crate) fn submit_batch(&mut self, cx: &mut Context) {
-        if self.batch_delay().is_zero() {
-            self.flush_batch(cx);
-        }
-    }
-
     fn flush_batch(&mut self, cx: &mut Context) {
         if self.batch.is_empty() {
             return;
@@ -299,7 +313,7 @@ impl PendingRequests {
     }
 
     /// Queues the changes that the parts of the service have finished preparing.
-    pub(crate) fn submit_prepared(&mut self, cx: &mut Context) {
+    fn submit_prepared(&mut self, cx: &mut Context) {
         for one in cx.changes.take_prepared() {
             self.submit_change(cx, one.ask, one.verb, one.goal, one.remarks);
         }
@@ -375,21 +389,10 @@ impl PendingRequests {
     }
 
     /// Replies to every request that is complete or has timed out.
-    pub(crate) fn poll(&mut self, cx: &mut Context, invitations: &Invitations, hosting: &Hosting) {
-        if !self.joiners.is_empty() {
-            joiners::admit_waiting_joiners(cx, self, invitations);
-        }
-        if self.waiting.is_empty() {
-            return;
-        }
-        let at = now();
-        let check_all = at >= self.next_poll;
-        if check_all {
-            self.next_poll = at + POLL_INTERVAL;
-        }
-        let is_due = |one: &PendingChange| check_all || one.completion.needs_poll();
-        let due = self.waiting.iter().filter(|(_, one)| is_due(one));
-        let due: Vec<u64> = due.map(|(ticket, _)| *ticket).collect();
+    fn reply_to_complete(&mut self, cx: &mut Context, hosting: &Hosting, wait: &mut Wait<'_>) {
+        let (at, all) = (now(), self.waiting.iter_mut());
+        let due = all.filter_map(|(ticket, one)| one.needs_poll(wait, at).then_some(*ticket));
+        let due: Vec<u64> = due.collect();
         let (mut answered, mut envelope) = (0, Envelope::default());
         for ticket in due {
             let Some(mut one) = self.waiting.remove(&ticket) else {
@@ -428,6 +431,35 @@ impl PendingRequests {
         if answered > 0 {
             self.batcher.on_replies(at, answered);
         }
+        for one in self.waiting.values() {
+            wait.on(one.awaited_topics());
+            wait.until(one.completion.timers());
+        }
+    }
+}
+
+impl Part for PendingRequests {
+    type Uses<'a> = (&'a Invitations, &'a Hosting);
+
+    fn handle(
+        &mut self,
+        cx: &mut Context,
+        (invitations, hosting): Self::Uses<'_>,
+        wait: &mut Wait<'_>,
+    ) {
+        self.submit_prepared(cx);
+        if !self.joiners.is_empty() {
+            joiners::admit_waiting_joiners(cx, self, invitations);
+            wait.until(self.joiners.iter().map(|one| one.until));
+        }
+        // Hold the batch back while further requests are expected.
+        match self.batcher.flush_deadline(now()) {
+            Some(deadline) if !self.batch.is_empty() => wait.until([deadline]),
+            Some(_) | None => self.flush_batch(cx),
+        }
+        self.reply_to_complete(cx, hosting, wait);
+        self.release_ready_reads(cx, wait);
+        wait.on(Topics::CHANGES | Topics::DATABASE | Topics::STANDING);
     }
 }
 

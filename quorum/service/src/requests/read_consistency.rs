@@ -12,6 +12,7 @@
 
 use crate::base::Context;
 use crate::base::client::{Ask, Verb as Method};
+use crate::base::schedule::{Topics, Wait};
 use crate::membership::leaving;
 use crate::requests::pending::PendingRequests;
 use quorum_api::admin::Problem;
@@ -81,11 +82,10 @@ impl PendingRequests {
         self.batch.push((ticket, request, None));
     }
 
-    /// Returns the reads whose read barriers have completed. Fails the reads that cannot wait any
+    /// Releases the reads whose read barriers have completed. Fails the reads that cannot wait any
     /// longer.
-    pub(crate) fn take_ready_reads(&mut self, cx: &mut Context) -> Vec<Ask> {
-        let mut ready = Vec::new();
-        for (ticket, (ask, answer)) in std::mem::take(&mut self.barriers.0) {
+    pub(super) fn release_ready_reads(&mut self, cx: &mut Context, wait: &mut Wait<'_>) {
+        for (ticket, (mut ask, answer)) in std::mem::take(&mut self.barriers.0) {
             let reached = match &answer {
                 None => Reached::NotYet,
                 Some(Answer::Done { position, .. }) => cx.node.copy().reached(*position),
@@ -93,21 +93,24 @@ impl PendingRequests {
                     Reached::Never
                 }
             };
-            if reached == Reached::NotYet && now() < ask.until && ask.reply.is_wanted() {
+            if reached == Reached::NotYet
+                && !wait.has_passed(ask.until)
+                && ask.reply.is_wanted_until_woken(wait.waker())
+            {
+                wait.on(Topics::POSITION);
                 self.barriers.0.insert(ticket, (ask, answer));
                 continue;
             }
             cx.node.forget(ticket);
             if reached == Reached::Yes {
                 ask.reply.record_freshness(cx.node.copy().position(), false);
-                ready.push(ask);
+                self.ready_reads.push(ask);
             } else if ask.verb == Method::Post {
                 ask.reply.fail(held_request_error());
             } else {
                 ask.reply.fail(unconfirmed_read_error(answer));
             }
         }
-        ready
     }
 }
 

@@ -11,14 +11,17 @@
 pub(crate) use quorum_api::documents::Seen;
 
 use super::secrets;
+use crate::base::Context;
 use crate::base::client::Ask;
 use crate::base::journal::time_text;
+use crate::base::schedule::{Part, ResultSender, Results, Topics, Wait};
 use quorum_core::database::Value;
 use quorum_core::database::{Database, Effect, Key};
 use quorum_core::history::{self, is_history};
 use quorum_core::ids::Position;
 use quorum_core::level::plain_fingerprint;
 use quorum_core::update::{DatabaseReplica, Record, Watched};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -124,12 +127,17 @@ struct Watch {
     /// The watcher's position, or `None` if it needs a snapshot first.
     after: Option<Position>,
     next: SyncSender<Update>,
-    reader: Weak<()>,
+    /// Whether the queue was full when it was last tried. The stream's thread holds the flag.
+    is_blocked: Weak<AtomicBool>,
 }
 
 /// All active watches.
-#[derive(Debug, Default)]
-pub(crate) struct Watches(Vec<Watch>);
+#[derive(Default)]
+pub(crate) struct Watches {
+    all: Vec<Watch>,
+    /// Gets an entry when a watch can continue.
+    resumptions: Results<()>,
+}
 
 impl Watches {
     /// Starts a watch.
@@ -137,17 +145,19 @@ impl Watches {
         let caller = secrets::Reader::of(&ask);
         let (next, queue) = sync_channel::<Update>(QUEUE_MAX);
         let prefix = below.clone();
-        let reader = Arc::new(());
-        self.0.push(Watch {
+        let (is_blocked, resume) = (Arc::new(AtomicBool::new(false)), self.resumptions.sender());
+        self.all.push(Watch {
             below,
             after,
             next,
-            reader: Arc::downgrade(&reader),
+            is_blocked: Arc::downgrade(&is_blocked),
         });
         ask.reply.stream(move |mut lines| {
-            let _reader = reader;
             loop {
                 let next = queue.recv_timeout(LIVENESS_INTERVAL);
+                if is_blocked.swap(false, Ordering::SeqCst) {
+                    resume.send(());
+                }
                 let mut seen = next.map(|next| next.to_watch_line(&prefix));
                 if let Ok(seen) = &mut seen {
                     secrets::hide(&mut seen.set, caller);
@@ -160,20 +170,27 @@ impl Watches {
             }
         });
     }
+}
+
+impl Part for Watches {
+    type Uses<'a> = ();
 
     /// Sends each watcher its new changes, without blocking.
-    pub(crate) fn poll(&mut self, replica: &DatabaseReplica) {
-        self.0.retain_mut(|watch| watch.poll(replica));
+    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
+        self.resumptions.take(wait);
+        let (replica, resume) = (cx.node.copy(), self.resumptions.sender());
+        self.all.retain_mut(|watch| watch.poll(replica, &resume));
+        wait.on(Topics::POSITION.only_if(!self.all.is_empty()));
     }
 }
 
 impl Watch {
     /// Queues this watcher's new changes. Returns `false` once the client has disconnected.
-    fn poll(&mut self, replica: &DatabaseReplica) -> bool {
+    fn poll(&mut self, replica: &DatabaseReplica, resume: &ResultSender<()>) -> bool {
+        let Some(is_blocked) = self.is_blocked.upgrade() else {
+            return false;
+        };
         for _ in 0..BATCH_MAX {
-            if self.reader.strong_count() == 0 {
-                return false;
-            }
             let next = match self
                 .after
                 .map(|after| (after, replica.watch(after, &self.below, 1)))
@@ -193,12 +210,16 @@ impl Watch {
                 },
             };
             let position = next.position();
+            // Set first, because the stream may make room right after the attempt.
+            is_blocked.store(true, Ordering::SeqCst);
             match self.next.try_send(next) {
                 Ok(()) => self.after = Some(position),
                 Err(TrySendError::Full(_)) => return true,
                 Err(TrySendError::Disconnected(_)) => return false,
             }
+            is_blocked.store(false, Ordering::SeqCst);
         }
+        resume.send(());
         true
     }
 }

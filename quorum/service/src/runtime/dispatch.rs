@@ -277,7 +277,7 @@ impl Service {
     }
 
     /// Validates a change request that arrived at `since`, and passes it to its next stage.
-    fn handle_change(&mut self, mut ask: Ask, since: Instant) {
+    pub(super) fn handle_change(&mut self, mut ask: Ask, since: Instant) {
         if self.cx.node.has_left() {
             return ask.reply.fail(leaving::has_left_error(&self.cx));
         }
@@ -310,7 +310,7 @@ impl Service {
             );
         }
         if self.copies.needs_newer_report(&self.cx, &verb, since) {
-            return self.copies.deferred.push((ask, since));
+            return self.copies.deferred.push((ask, verb, since));
         }
         let allowed = self.copies.may_use_copy(&self.cx, &verb);
         match allowed.and_then(|()| preflight::preflight_query(&self.cx, &self.copies, &verb)) {
@@ -329,15 +329,6 @@ impl Service {
                     .submit_change(&mut self.cx, ask, verb, goal, Vec::new()),
             },
             Err(problem) => ask.reply.fail(problem),
-        }
-    }
-
-    pub(crate) fn retry_deferred_changes(&mut self) {
-        for (ask, since) in std::mem::take(&mut self.copies.deferred) {
-            // A client that has given up may already have requested the opposite.
-            if ask.reply.is_wanted() {
-                self.handle_change(ask, since);
-            }
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Routes events from worker threads, and messages from other nodes, to the parts of the service.
 
 use super::Service;
-use crate::base::peer_query::Purpose;
+use crate::base::client::Ask;
+use crate::base::peer_query::{Outcome, Purpose};
 use crate::base::question::{Question, ReplyTo};
 use crate::base::{Event, clock, event_text, node_faults, question};
 use crate::groups::followed::FilesEvent;
@@ -24,6 +25,12 @@ use quorum_net::comms::RecordEvent;
 /// An entry of the inbox: a common event, or one whose type belongs to a part.
 pub(super) enum Input {
     Common(Event),
+    /// Another thread has woken a part in the timer table.
+    PartWoken,
+    /// The HTTPS server has checked its certificate and its addresses.
+    HttpsChecked,
+    /// The thread that stores the replica has failed or recovered.
+    StoreNoticed,
     Monitor(MonitorEvent),
     DataDisks(Box<crate::groups::data_disks::DiskEvent>),
     /// The followed files of a resource were read or restored.
@@ -49,11 +56,11 @@ enum Notification {
 
 impl Service {
     pub(super) fn handle_event(&mut self, received: Input) {
-        if !matches!(received, Input::Common(Event::BeatsQueued)) {
-            self.routine.interrupt();
-        }
         match received {
             Input::Common(event) => self.on_common_event(event),
+            Input::PartWoken => {}
+            Input::HttpsChecked => self.gaps.wake(),
+            Input::StoreNoticed => self.stored.wake(),
             Input::Monitor(event) => {
                 self.history.on_monitor_event(&self.cx, &event);
                 self.resources
@@ -83,8 +90,10 @@ impl Service {
             Event::Beat(event) => self.links.on_beat_event(&mut self.cx, event),
             Event::Record(event) => self.on_record_event(event),
             Event::Disk(slot, news, ownership) => {
-                self.destroy.on_disk_update(slot, &news);
+                // Both parts learn of any change that concerns them from a topic.
+                self.destroy.without_waking().on_disk_update(slot, &news);
                 self.disks
+                    .without_waking()
                     .on_disk_update(&mut self.cx, slot, *news, ownership);
             }
             Event::DiskFound(slot, place, found) => {
@@ -101,7 +110,8 @@ impl Service {
                     .node
                     .on_check_verdict(clock(), &unit, serial, verdict);
             }
-            Event::StorageProgress => {}
+            Event::StorageProgress => self.resources.storage.wake(),
+            Event::SeatNotWritten => self.disks.wake(),
             Event::StepFailed(id, why) => {
                 self.cx
                     .node
@@ -132,10 +142,12 @@ impl Service {
 
     pub(super) fn handle_queued_beats(&mut self) {
         for beat in self.beat_queue.take() {
-            if self.history.on_heartbeat(&self.cx, beat.from) {
-                self.routine.interrupt();
-            }
-            self.links.on_beat(&mut self.cx, &mut self.versions, &beat);
+            // What a datagram changes in the node reaches the parts as a topic.
+            self.history
+                .without_waking()
+                .on_heartbeat(&self.cx, beat.from);
+            let (links, versions) = (self.links.without_waking(), self.versions.without_waking());
+            links.on_beat(&mut self.cx, versions, &beat);
         }
     }
 
@@ -320,68 +332,62 @@ impl Service {
 
     /// Delivers the questions that this node has sent to itself.
     pub(super) fn answer_own_queries(&mut self) {
-        for question in self.queries.take_own_questions() {
+        for question in self.queries.without_waking().take_own_questions() {
             self.on_message(self.cx.me, question);
         }
     }
 
-    /// Continues each request whose query has finished.
-    pub(super) fn poll_queries(&mut self) {
-        for deferred in std::mem::take(&mut self.pending.deferred) {
-            changed_checks::start(&mut self.cx, &mut self.queries, deferred);
-        }
-        for (ask, purpose, outcome) in self.queries.advance(&mut self.cx) {
-            match purpose {
-                Purpose::ClusterCheck => {
-                    check::finish_cluster_check(self.sources(), &self.versions, ask, outcome);
-                }
-                Purpose::Preflight(verb, goal) => preflight::finish_preflight(
-                    &mut self.cx,
-                    &mut self.pending,
-                    &self.copies,
-                    ask,
-                    *verb,
-                    goal,
-                    outcome,
-                ),
-                Purpose::Recheck(verb, goal) => {
-                    let remarks = recheck::remarks(&self.cx, outcome);
-                    self.pending
-                        .submit_change(&mut self.cx, ask, *verb, goal, remarks);
-                }
-                Purpose::PowerPreflight(node, verb) => {
-                    power::preflight::finish(&mut self.cx, ask, &node, *verb, outcome);
-                }
-                Purpose::DiskVisibility => {
-                    visibility::finish_visibility_query(&self.cx, ask, outcome);
-                }
-                Purpose::GiveUpDisks => self.disks.on_give_up_replies(&self.cx, ask, outcome),
-                Purpose::Output => {
-                    let replies = question::named_replies(&self.cx, outcome);
-                    ask.reply
-                        .answer_in_background(move || output::latest_failures(&replies));
-                }
-                Purpose::CheckResults(changed, checks) => {
-                    changed_checks::finish(&self.cx, ask, *changed, &checks, outcome);
-                }
-                Purpose::Reload(group) => reload::finish(&self.cx, ask, &group, outcome),
-                Purpose::Report => {
-                    let replies = question::named_replies(&self.cx, outcome);
-                    ask.reply
-                        .answer_in_background(report::support_report(&self.cx, replies));
-                }
-                Purpose::TestAlerts => {
-                    let replies = question::named_replies(&self.cx, outcome);
-                    ask.reply
-                        .answer_in_background(move || alerts::test_results(&replies));
-                }
-                Purpose::Destroy => {
-                    let replies = question::named_replies(&self.cx, outcome);
-                    self.destroy
-                        .on_replies(&mut self.cx, &mut self.queries, ask, replies);
-                }
+    /// Continues a request whose query has finished.
+    pub(super) fn finish_query(&mut self, ask: Ask, purpose: Purpose, outcome: Outcome) {
+        match purpose {
+            Purpose::ClusterCheck => {
+                check::finish_cluster_check(self.sources(), &self.versions, ask, outcome);
+            }
+            Purpose::Preflight(verb, goal) => preflight::finish_preflight(
+                &mut self.cx,
+                &mut self.pending,
+                &self.copies,
+                ask,
+                *verb,
+                goal,
+                outcome,
+            ),
+            Purpose::Recheck(verb, goal) => {
+                let remarks = recheck::remarks(&self.cx, outcome);
+                self.pending
+                    .submit_change(&mut self.cx, ask, *verb, goal, remarks);
+            }
+            Purpose::PowerPreflight(node, verb) => {
+                power::preflight::finish(&mut self.cx, ask, &node, *verb, outcome);
+            }
+            Purpose::DiskVisibility => {
+                visibility::finish_visibility_query(&self.cx, ask, outcome);
+            }
+            Purpose::GiveUpDisks => self.disks.on_give_up_replies(&self.cx, ask, outcome),
+            Purpose::Output => {
+                let replies = question::named_replies(&self.cx, outcome);
+                ask.reply
+                    .answer_in_background(move || output::latest_failures(&replies));
+            }
+            Purpose::CheckResults(changed, checks) => {
+                changed_checks::finish(&self.cx, ask, *changed, &checks, outcome);
+            }
+            Purpose::Reload(group) => reload::finish(&self.cx, ask, &group, outcome),
+            Purpose::Report => {
+                let replies = question::named_replies(&self.cx, outcome);
+                ask.reply
+                    .answer_in_background(report::support_report(&self.cx, replies));
+            }
+            Purpose::TestAlerts => {
+                let replies = question::named_replies(&self.cx, outcome);
+                ask.reply
+                    .answer_in_background(move || alerts::test_results(&replies));
+            }
+            Purpose::Destroy => {
+                let replies = question::named_replies(&self.cx, outcome);
+                self.destroy
+                    .on_replies(&mut self.cx, &mut self.queries, ask, replies);
             }
         }
-        self.answer_own_queries();
     }
 }

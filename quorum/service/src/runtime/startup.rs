@@ -1,13 +1,16 @@
 //! Starts a node's service: opens its files, key and sockets, and spawns a thread for each blocking
 //! task.
 
+use super::Service;
 use super::events::Input;
-use super::{Service, StoredReplica};
+use super::node_watch::NodeWatch;
+use super::replica::StoredReplica;
 use crate::base::client::Ask;
 use crate::base::context::{Context, Exit};
 use crate::base::host::record_port_addresses;
 use crate::base::journal::Journal;
 use crate::base::peer_query::PeerQueries;
+use crate::base::schedule::{TimerTable, Topics};
 use crate::base::store::{Store, StoreNotice, StoreWriter};
 use crate::base::unsent::UnsentMessages;
 use crate::base::{Event, ServeError, clock, event_text};
@@ -38,6 +41,7 @@ use crate::requests::watches::Watches;
 use crate::status::alerts::{AlertOrigin, Alerts};
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::internal::{memory, oom};
+use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::arbitration::NodeNumber;
 use quorum_core::ids::Incarnation;
@@ -208,14 +212,16 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             let _ended = to.send(Input::Monitor(heard));
         },
     )?;
-    let to = journal.clone();
+    let (to, events) = (inputs.clone(), journal.clone());
     let store_writer = StoreWriter::start(store, replica.database().clone(), move |notice| {
-        to.log_event(event_text::store_event(&notice));
+        events.log_event(event_text::store_event(&notice));
+        let _ended = to.send(Input::StoreNoticed);
     })?;
     let (to, events) = (inbox_tx.clone(), journal.clone());
     let on_requests = move |asks: Vec<Ask>| {
         let _ended = to.send_all(asks.into_iter().map(|ask| Event::Request(Box::new(ask))));
     };
+    let to = inputs.clone();
     let https = HttpsServer::start(
         &probes,
         places.config.clone(),
@@ -223,6 +229,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         move |listening| {
             events.log_event(access::listening_event(listening));
         },
+        move || drop(to.send(Input::HttpsChecked)),
     )?;
     let settings = AdminSettings {
         socket: places.socket(),
@@ -240,16 +247,19 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
     };
     let rights = Rights::open(&places.run);
     let history = Recorder::open(&places.state, &seat, &node, times, rights.deadline())?;
+    let mut timers = TimerTable::new(inputs.wrapping(|()| Input::PartWoken));
     Ok(Service {
-        secrets: crate::secrets::Secrets::start(
+        secrets: timers.add(crate::secrets::Secrets::start(
             places,
             cluster.to_string(),
             inputs.wrapping(|event| Input::Secrets(Box::new(event))),
-        )?,
+        )?),
         cx: Context {
             node,
             journal,
             inbox_tx,
+            news: Topics::NONE,
+            lease_lapsed_at: Instant::ZERO,
             records,
             unsent: UnsentMessages::default(),
             refused_by: crate::base::refusals::Refusals::default(),
@@ -268,58 +278,75 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             random: Vec::new(),
         },
         inbox,
-        versions: crate::membership::versions::Reports::new(),
-        links: Links::new(beats, &times),
+        versions: timers.add(crate::membership::versions::Reports::new()),
+        links: timers.add(Links::new(beats, &times)),
         invitations,
-        fence_agents,
-        guests: Guests::new(inputs.wrapping(|event| Input::Guests(Box::new(event)))),
-        watchdog,
-        roll_worker,
-        history,
+        fence_agents: timers.add(fence_agents),
+        guests: timers.add(Guests::new(
+            inputs.wrapping(|event| Input::Guests(Box::new(event))),
+        )),
+        watchdog: timers.add(watchdog),
+        roll_worker: timers.add(roll_worker),
+        history: timers.add(history),
         resources: Resources {
             monitors,
-            data_disks,
-            storage: crate::groups::unfenced::StorageGuard::open(&places.run)?,
+            data_disks: timers.add(data_disks),
+            storage: timers.add(crate::groups::unfenced::StorageGuard::open(&places.run)?),
             health_checks,
             held,
             parameter_updates: quorum_resources::kinds::internal::ParameterUpdates::default(),
-            rights,
+            rights: timers.add(rights),
             fitness,
-            follower,
+            follower: timers.add(follower),
             adoption,
-            strays: crate::groups::strays::Strays::new(clock.at),
+            strays: timers.add(crate::groups::strays::Strays::new(clock.at)),
             failures: LocalFailures::default(),
             pending_since: BTreeMap::new(),
         },
         admin,
         https,
-        self_check: SelfCheck::new(inputs.wrapping(|event| Input::SelfCheckDone(Box::new(event)))),
+        self_check: timers.add(SelfCheck::new(
+            inputs.wrapping(|event| Input::SelfCheckDone(Box::new(event))),
+        )),
         machine_facts: MachineFacts::new(inputs.wrapping(Input::Facts)),
-        watches: Watches::default(),
-        seat_sync: SeatSync::new(&places.state),
-        queries: PeerQueries::new()?,
-        stored: StoredReplica {
+        watches: timers.add(Watches::default()),
+        seat_sync: timers.add(SeatSync::new(&places.state)),
+        queries: timers.add(PeerQueries::new()?),
+        stored: timers.add(StoredReplica {
             writer: store_writer,
             position: replica.position(),
-        },
-        disks,
-        gaps: crate::probes::gaps::ReachabilityGaps::start(&probes, &places.state)?,
-        disk_health: crate::probes::disk_health::DiskHealth::default(),
-        old_writes: crate::probes::old_writes::OldWrites::default(),
-        initiators: crate::probes::initiators::InitiatorCheck::default(),
-        host_rules: crate::probes::host_rules::HostRules::default(),
-        type_probes: crate::probes::kinds::TypeProbes::default(),
+        }),
+        disks: timers.add(disks),
+        gaps: timers.add(crate::probes::gaps::ReachabilityGaps::start(
+            &probes,
+            &places.state,
+        )?),
+        disk_health: timers.add(crate::probes::disk_health::DiskHealth::default()),
+        old_writes: timers.add(crate::probes::old_writes::OldWrites::default()),
+        initiators: timers.add(crate::probes::initiators::InitiatorCheck::default()),
+        host_rules: timers.add(crate::probes::host_rules::HostRules::default()),
+        type_probes: timers.add(crate::probes::kinds::TypeProbes::default()),
         onsets: crate::status::onsets::Onsets::default(),
-        alarms: crate::status::alarms::AlarmDriver::start(&places.state, cluster, me, &times)?,
-        hosting,
+        alarms: timers.add(crate::status::alarms::AlarmDriver::start(
+            &places.state,
+            cluster,
+            me,
+            &times,
+        )?),
+        hosting: timers.add(hosting),
         alerts,
-        pending: PendingRequests::default(),
-        copies: crate::groups::copies::Replication::new(
+        pending: timers.add(PendingRequests::default()),
+        copies: timers.add(crate::groups::copies::Replication::new(
             places,
             inputs.wrapping(|(group, event)| Input::Copies(group, Box::new(event))),
-        ),
+        )),
         beat_queue,
-        routine: super::routine::Routine::default(),
-        destroy: DestroyDriver::default(),
+        feeder: timers.add(crate::disks::Feeder),
+        overdue: timers.add(crate::probes::overdue::OverdueProbes::default()),
+        proposals: timers.add(crate::base::changes::Proposals),
+        fault_publisher: timers.add(crate::base::node_faults::FaultPublisher),
+        node_watch: NodeWatch::default(),
+        destroy: timers.add(DestroyDriver::default()),
+        timers,
     })
 }

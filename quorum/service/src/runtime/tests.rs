@@ -1,8 +1,8 @@
 //! Tests of disk updates that reach the node late. Each test stands in for the service's thread,
 //! which a busy host can delay.
 
+use crate::base::Event;
 use crate::base::store::Store;
-use crate::base::{Event, clock};
 use crate::disks::driver as disk;
 use crate::runtime::Service;
 use crate::runtime::events::Input;
@@ -95,13 +95,9 @@ fn service(dir: &Path) -> Service {
     service
 }
 
-fn step(service: &mut Service, take: impl FnOnce(&mut Service, Input)) {
-    if let Ok(event) = service.inbox.recv_timeout(service.idle_timeout()) {
-        take(service, event);
-    }
-    service.disks.poll(&mut service.cx);
-    service.cx.node.tick(clock());
-    service.execute_outputs();
+fn step(service: &mut Service) {
+    let received = service.wait();
+    service.take_turn(received);
 }
 
 /// Runs the service, and returns whether it begins a new epoch.
@@ -110,7 +106,7 @@ fn begins_new_epoch(service: &mut Service) -> bool {
     let epoch = |service: &Service| service.cx.node.copy().position().epoch;
     let before = epoch(service);
     while epoch(service) == before && began.elapsed() < TIMEOUT {
-        step(service, Service::handle_event_batch);
+        step(service);
     }
     epoch(service) != before
 }
@@ -137,7 +133,13 @@ fn a_disk_that_is_lost_while_its_log_is_opened_is_won_again() {
     let dir = test_dir("lost");
     let mut service = service(&dir);
     wait_until(|| {
-        step(&mut service, Service::handle_event);
+        // One event at a time, so that the log's events stay in the inbox.
+        let received = service.wait();
+        service.take_turn(None);
+        received
+            .into_iter()
+            .for_each(|event| service.handle_event(event));
+        service.execute_outputs();
         // A node that has just booted claims the log as soon as it holds the disk.
         disk(&service).ownership.is_some()
     });
@@ -204,7 +206,7 @@ fn a_seat_that_could_not_be_written_is_reported_and_written_later() {
     wait_until(|| is_reported(&service));
     service.cx.places.state = state;
     wait_until(|| {
-        service.disks.poll(&mut service.cx);
+        step(&mut service);
         !is_reported(&service)
     });
     let seat = Seat::read(&service.cx.places.state).unwrap().unwrap();

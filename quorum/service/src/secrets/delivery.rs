@@ -12,7 +12,9 @@
 
 use super::store::ignore_missing;
 use crate::base::Context;
+use crate::base::schedule::{Topics, Wait};
 use quorum_arbiter::host::node_files::Places;
+use quorum_arbiter::host::now;
 use quorum_core::change::Verb;
 use quorum_core::kinds::TypeFacts;
 use quorum_core::node::internal::Reporting;
@@ -24,6 +26,7 @@ use scsi::internal::files::create_dirs;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{fs, io};
 
 /// The directory with a link for each systemd service.
@@ -31,6 +34,9 @@ const UNITS: &str = "_unit";
 
 /// The two names of a path below the root, such as a group's and a resource's.
 type Names = (String, String);
+
+/// Delay before a failed removal is repeated.
+const REMOVAL_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The directories and links that exist.
 pub(super) struct Deliveries {
@@ -105,7 +111,12 @@ impl Deliveries {
 
     /// Removes the directories of resources that are neither assigned to this node nor still
     /// stopping here.
-    pub(super) fn prune(&mut self, cx: &Context, is_evicted: bool) {
+    pub(super) fn prune(&mut self, cx: &Context, is_evicted: bool, wait: &mut Wait<'_>) {
+        let mut is_left = |above: &str, name: &str| {
+            let has_failed = remove(&self.root, above, name).is_err();
+            wait.until(has_failed.then(|| now() + REMOVAL_RETRY_INTERVAL));
+            has_failed
+        };
         let (own_name, own_state) = (cx.node.name_of(cx.me), cx.node.reports().get(&cx.me));
         self.present.retain(|(group, resource)| {
             let is_assigned = cx.node.views().groups.get(group).is_some_and(|group| {
@@ -115,14 +126,14 @@ impl Deliveries {
             if is_assigned || report.is_some_and(|report| report.resources.contains_key(resource)) {
                 return true;
             }
-            remove(&self.root, group, resource).is_err()
+            is_left(group, resource)
         });
         if !self.links.is_empty() {
             let targets = BTreeSet::from_iter(self.present.iter().map(link_target));
-            self.links.retain(|(above, name), target| {
-                targets.contains(&*target) || remove(&self.root, above, name).is_err()
-            });
+            self.links
+                .retain(|(above, name), target| targets.contains(&*target) || is_left(above, name));
         }
+        wait.on(Topics::REPORTS.only_if(!self.present.is_empty()));
     }
 }
 

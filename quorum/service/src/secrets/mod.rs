@@ -19,6 +19,7 @@ pub(crate) use holdings::{conditions, read, show};
 pub(crate) use proposal::{remove_change, require_level};
 pub(crate) use store::{StoreEvent, erase};
 
+use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::secrets::SecretValue;
 use crate::base::{Context, EventSender, event_text};
 use delivery::Deliveries;
@@ -27,6 +28,7 @@ use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
+use quorum_core::internal::Timed;
 use quorum_core::node::internal::has_applied_eviction;
 use quorum_core::resource::{Spec, Unit};
 use quorum_core::secret::{Action, SecretId};
@@ -36,8 +38,8 @@ use std::io;
 use std::time::Duration;
 use store::Store;
 
-/// Interval between polls while nothing happens.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Shortest interval between two runs, each of which visits every secret and delivery.
+const RUN_INTERVAL_MIN: Duration = Duration::from_millis(20);
 
 /// Interval at which one file after the other is compared with its value in memory.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(2);
@@ -82,7 +84,6 @@ pub(crate) struct Secrets {
     errors: BTreeMap<String, String>,
     proposals: Vec<Proposal>,
     deliveries: Deliveries,
-    next_poll: Instant,
     next_repair: Instant,
     /// The index of the value whose file was compared last.
     repair_index: usize,
@@ -100,20 +101,13 @@ impl Secrets {
             errors: BTreeMap::new(),
             proposals: Vec::new(),
             deliveries: Deliveries::open(places),
-            next_poll: Instant::ZERO,
             next_repair: Instant::ZERO,
             repair_index: 0,
         })
     }
 
-    /// Makes the next call of [`Self::poll`] do its work.
-    pub(crate) const fn poll_soon(&mut self) {
-        self.next_poll = Instant::ZERO;
-    }
-
     pub(crate) fn on_reconnected(&mut self, cx: &mut Context, peer: NodeNumber) {
         cx.secrets.exchange.on_reconnected(peer);
-        self.poll_soon();
     }
 
     pub(crate) fn on_message(
@@ -126,7 +120,6 @@ impl Secrets {
             SecretMessage::Stored(ids) => {
                 let ids = ids.iter().filter_map(|id| SecretId::parse(id)).collect();
                 cx.secrets.exchange.on_announcement(from, ids);
-                self.poll_soon();
             }
             SecretMessage::Request(id) => {
                 let database = cx.node.copy().database();
@@ -156,7 +149,7 @@ impl Secrets {
                 self.writing.remove(&id);
                 self.errors.remove(id.name());
                 cx.secrets.insert(id, value);
-                self.poll_soon();
+                cx.news |= Topics::SECRETS;
             }
             StoreEvent::Failed(id, why) => {
                 self.writing.remove(&id);
@@ -179,42 +172,13 @@ impl Secrets {
         self.deliveries.prepare(cx, unit, spec)
     }
 
-    /// Executes the actions that are due, and returns whether other groups lack a secret now.
-    pub(crate) fn poll(&mut self, cx: &mut Context) -> bool {
-        let at = now();
-        if at < self.next_poll {
-            return false;
-        }
-        self.next_poll = at + POLL_INTERVAL;
-        // Being refused by a peer is no reason to delete: that peer's replica may be stale, and
-        // this node may have the only copy.
-        let is_evicted = has_applied_eviction(&cx.node);
-        if is_evicted {
-            cx.secrets.exchange = Default::default();
-            for id in std::mem::take(&mut cx.secrets.values).into_keys() {
-                self.store.delete(id);
-            }
-        } else {
-            self.exchange(cx, at);
-            self.repair_next_file(cx, at);
-        }
-        // A replica without a lease may not show the assignment of a running resource yet.
-        if is_evicted || cx.node.has_left() || cx.node.lease().acts(at) {
-            self.deliveries.prune(cx, is_evicted);
-        }
-        self.advance_proposals(cx);
-        let unfit = holdings::unfit_groups(cx);
-        std::mem::replace(&mut cx.secrets.unfit, unfit) != cx.secrets.unfit
-    }
-
     /// Restores a file that was deleted or changed. Otherwise the next restart would lose a value
     /// that this node has announced as stored.
-    fn repair_next_file(&mut self, cx: &Context, at: Instant) {
+    fn repair_next_file(&mut self, cx: &Context, wait: &mut Wait<'_>) {
         let values = &cx.secrets.values;
-        if at < self.next_repair || values.is_empty() {
+        if values.is_empty() || !wait.is_due(&mut self.next_repair, REPAIR_INTERVAL) {
             return;
         }
-        self.next_repair = at + REPAIR_INTERVAL;
         self.repair_index = (self.repair_index + 1) % values.len();
         if let Some((id, value)) = values.iter().nth(self.repair_index) {
             self.store.repair(id.clone(), value.clone());
@@ -253,5 +217,36 @@ impl Secrets {
             cx.journal
                 .log_event(event_text::trouble_event("secrets", why));
         }
+    }
+}
+
+impl Part for Secrets {
+    type Uses<'a> = ();
+
+    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
+        let at = now();
+        // Being refused by a peer is no reason to delete: that peer's replica may be stale, and
+        // this node may have the only copy.
+        let is_evicted = has_applied_eviction(&cx.node);
+        if is_evicted {
+            cx.secrets.exchange = Default::default();
+            for id in std::mem::take(&mut cx.secrets.values).into_keys() {
+                self.store.delete(id);
+            }
+        } else {
+            self.exchange(cx, at);
+            self.repair_next_file(cx, wait);
+        }
+        // A replica without a lease may not show the assignment of a running resource yet.
+        if is_evicted || cx.node.has_left() || cx.node.lease().acts(at) {
+            self.deliveries.prune(cx, is_evicted, wait);
+        }
+        self.advance_proposals(cx, wait);
+        let unfit = holdings::unfit_groups(cx);
+        cx.news |= Topics::FITNESS.only_if(unfit != cx.secrets.unfit);
+        cx.secrets.unfit = unfit;
+        wait.until(cx.secrets.exchange.timers());
+        wait.on(Topics::CLUSTER);
+        wait.at_most_every(RUN_INTERVAL_MIN);
     }
 }

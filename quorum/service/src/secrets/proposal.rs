@@ -6,6 +6,7 @@ use super::{SecretMessage, Secrets};
 use crate::base::Context;
 use crate::base::changes::ParsedChange;
 use crate::base::client::{Ask, is_validation_only};
+use crate::base::schedule::Wait;
 use crate::base::secrets::SecretValue;
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
@@ -89,7 +90,6 @@ impl Secrets {
                     next_send: Instant::ZERO,
                     copy_deadline: None,
                 });
-                self.poll_soon();
             }
         }
     }
@@ -105,7 +105,7 @@ impl Secrets {
     }
 
     /// Copies the proposed values, and submits each change whose value is stored.
-    pub(super) fn advance_proposals(&mut self, cx: &mut Context) {
+    pub(super) fn advance_proposals(&mut self, cx: &mut Context, wait: &mut Wait<'_>) {
         let at = now();
         for mut one in std::mem::take(&mut self.proposals) {
             if at >= one.ask.until || !one.ask.reply.is_wanted() {
@@ -119,6 +119,11 @@ impl Secrets {
                 let remarks = remarks(cx, &one.id);
                 submit(cx, one.ask, &one.id, remarks);
             } else {
+                wait.until(
+                    one.copy_deadline
+                        .into_iter()
+                        .chain([one.ask.until, one.next_send]),
+                );
                 self.proposals.push(one);
             }
         }

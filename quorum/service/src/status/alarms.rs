@@ -6,17 +6,22 @@ mod notice_text;
 mod shared_record;
 
 use super::alerts::Alerts;
-use super::health::Assessment;
-use super::view::GroupSink;
+use super::builder::Sources;
+use super::onsets::Onsets;
 use crate::base::Context;
+use crate::base::clock;
 use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
 use crate::base::question::Question;
+use crate::base::schedule::{Part, Results, Topics, Wait};
+use crate::disks::Disks;
 use crate::disks::hosting::Hosting;
+use crate::groups::copies::Replication;
 use crate::history::Recorder;
 use episodes::EpisodeDriver;
 use quorum_arbiter::host::now;
 use quorum_core::alarms::internal::Symptom;
+use quorum_core::alarms::internal::due_times;
 use quorum_core::alarms::{Alarms, Announcement, Condition, Ledger, Observation, PLANNED_DELAY};
 use quorum_core::database::Transaction;
 use quorum_core::ids::{ClusterId, NodeNumber};
@@ -27,10 +32,10 @@ use quorum_core::views::Views;
 use quorum_core::{Instant, wire};
 use shared_record::{Format, SharedRecord};
 use std::path::Path;
-use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Shortest interval between two runs, each of which visits every node.
+const RUN_INTERVAL_MIN: Duration = Duration::from_millis(250);
 
 /// An assessment reads every group, so it is repeated often only after a machine has come or gone.
 /// The interval is a quarter of the time since then, within these limits.
@@ -69,11 +74,11 @@ pub(crate) struct AlarmDriver {
     machine: Alarms,
     ledger: SharedRecord<Ledger>,
     episodes: EpisodeDriver,
-    next_poll: Instant,
     seen: Observation,
     changed_at: Instant,
     assessed_at: Instant,
-    assessing: Option<Receiver<Digest>>,
+    is_assessing: bool,
+    assessments: Results<Digest>,
     /// The summary of the last assessment.
     summary: String,
 }
@@ -90,11 +95,11 @@ impl AlarmDriver {
             machine: Alarms::new(me, times, ledger.stored().clone()),
             ledger,
             episodes: EpisodeDriver::start(state, cluster, me)?,
-            next_poll: Instant::ZERO,
             seen: Observation::default(),
             changed_at: Instant::ZERO,
             assessed_at: Instant::ZERO,
-            assessing: None,
+            is_assessing: false,
+            assessments: Results::default(),
             summary: String::new(),
         })
     }
@@ -126,69 +131,6 @@ impl AlarmDriver {
                 self.episodes.on_outage(cx, group, &entry);
             }
         }
-    }
-
-    /// Runs the machine. `prepare` returns a closure that assesses the cluster on another thread.
-    pub(crate) fn poll<F: FnOnce(GroupSink<'_>) -> Assessment + Send + 'static>(
-        &mut self,
-        cx: &mut Context,
-        hosting: &Hosting,
-        alerts: &Alerts,
-        history: &Recorder,
-        prepare: impl FnOnce(&Context) -> F,
-    ) {
-        let at = now();
-        if at < self.next_poll {
-            return;
-        }
-        self.next_poll = at + POLL_INTERVAL;
-        let mut symptoms = None;
-        if let Some(Ok(result)) = self.assessing.as_ref().map(Receiver::try_recv) {
-            (self.seen.is_at_risk, self.summary) = (result.is_at_risk, result.summary);
-            symptoms = result.symptoms;
-            self.assessing = None;
-        }
-        let seen = observe(cx, hosting, self.seen.is_at_risk);
-        if seen != self.seen {
-            (self.seen, self.changed_at) = (seen, at);
-        }
-        let is_watched = alerts.selects_conditions();
-        let interval = self.assess_interval(at, cx.node.views(), is_watched);
-        if self.assessing.is_none() && at >= self.assessed_at + interval {
-            let assess = prepare(cx);
-            let watched = is_watched.then(|| {
-                (
-                    history.interrupted_groups(cx),
-                    self.episodes.record().clone(),
-                )
-            });
-            let summarize = move || {
-                let found = assess(&mut drop);
-                Digest {
-                    is_at_risk: found.is_at_risk,
-                    summary: found.health.summary.join("; "),
-                    symptoms: watched.map(|(interrupted, record)| {
-                        record.select(episodes::symptoms(&found, &interrupted))
-                    }),
-                }
-            };
-            let (sender, result) = channel();
-            let begun =
-                crate::base::readers::spawn(summarize, move |found| drop(sender.send(found)));
-            // If the thread cannot be spawned, the next interval tries again.
-            (self.assessing, self.assessed_at) = (begun.is_ok().then_some(result), at);
-        }
-        let announcements = self.machine.observe(at, &self.seen);
-        for &announcement in &announcements {
-            if let Some(event) = self.event(cx, announcement) {
-                cx.journal.log_event(event);
-            }
-        }
-        let is_source = !announcements.is_empty() || self.machine.rank(&self.seen) == 0;
-        self.ledger
-            .publish(cx, self.machine.ledger(), &self.seen, is_source);
-        self.episodes
-            .poll(cx, &self.machine, &self.seen, symptoms.as_deref());
     }
 
     fn assess_interval(&self, at: Instant, views: &Views, is_watched: bool) -> Duration {
@@ -238,6 +180,92 @@ impl AlarmDriver {
             Announcement::Ended(_) => format!("{text}, but {summary}"),
         };
         Some(new_event(kind, &["cluster"], text))
+    }
+}
+
+/// The parts that alarms read.
+pub(crate) struct AlarmSources<'a> {
+    pub(crate) alerts: &'a Alerts,
+    pub(crate) copies: &'a Replication,
+    pub(crate) disks: &'a Disks,
+    pub(crate) hosting: &'a Hosting,
+    pub(crate) history: &'a Recorder,
+    pub(crate) onsets: &'a Onsets,
+}
+
+impl Part for AlarmDriver {
+    type Uses<'a> = AlarmSources<'a>;
+
+    /// Runs the machine, and has the cluster assessed on another thread when that is due.
+    fn handle(&mut self, cx: &mut Context, sources: Self::Uses<'_>, wait: &mut Wait<'_>) {
+        let AlarmSources {
+            alerts,
+            copies,
+            disks,
+            hosting,
+            history,
+            onsets,
+        } = sources;
+        let at = now();
+        let mut symptoms = None;
+        if let Some(result) = self.assessments.take_last(wait) {
+            (self.seen.is_at_risk, self.summary) = (result.is_at_risk, result.summary);
+            symptoms = result.symptoms;
+            self.is_assessing = false;
+        }
+        let seen = observe(cx, hosting, self.seen.is_at_risk);
+        if seen != self.seen {
+            (self.seen, self.changed_at) = (seen, at);
+        }
+        let is_watched = alerts.selects_conditions();
+        let interval = self.assess_interval(at, cx.node.views(), is_watched);
+        if !self.is_assessing && wait.has_roughly_passed(self.assessed_at + interval) {
+            let assess = Sources {
+                cx,
+                copies,
+                disks,
+                hosting,
+                history,
+                onsets,
+            }
+            .assessment(clock());
+            let watched = is_watched.then(|| {
+                (
+                    history.interrupted_groups(cx),
+                    self.episodes.record().clone(),
+                )
+            });
+            let summarize = move || {
+                let found = assess(&mut drop);
+                Digest {
+                    is_at_risk: found.is_at_risk,
+                    summary: found.health.summary.join("; "),
+                    symptoms: watched.map(|(interrupted, record)| {
+                        record.select(episodes::symptoms(&found, &interrupted))
+                    }),
+                }
+            };
+            let sender = self.assessments.sender();
+            let begun = crate::base::readers::spawn(summarize, move |found| sender.send(found));
+            (self.is_assessing, self.assessed_at) = (begun.is_ok(), at);
+            wait.until(begun.is_err().then(|| at + interval));
+        }
+        let announcements = self.machine.observe(at, &self.seen);
+        for &announcement in &announcements {
+            if let Some(event) = self.event(cx, announcement) {
+                cx.journal.log_event(event);
+            }
+        }
+        let is_source = !announcements.is_empty() || self.machine.rank(&self.seen) == 0;
+        self.ledger
+            .publish(cx, self.machine.ledger(), &self.seen, is_source);
+        self.episodes
+            .poll(cx, &self.machine, &self.seen, symptoms.as_deref());
+        wait.until(due_times(&self.machine, &self.seen));
+        // One announcement can make another due.
+        wait.until((!announcements.is_empty()).then(|| at + RUN_INTERVAL_MIN));
+        wait.on(Topics::CLUSTER | Topics::HOSTS);
+        wait.at_most_every(RUN_INTERVAL_MIN);
     }
 }
 

@@ -9,6 +9,7 @@ pub(crate) use start_guard::StartGuard;
 use crate::base::Context;
 use crate::base::event_text::trouble_event;
 use crate::base::evidence::{Evidence, Probes};
+use crate::base::schedule::{Part, ResultSender, Results, Topics, Wait};
 use crate::disks::hosting::Hosting;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
@@ -38,7 +39,7 @@ type Reply = (Configuration, Result<Status, String>);
 /// The node's handle to the thread that talks to the keeper.
 pub(crate) struct KeeperLink {
     configurations: Sender<Configuration>,
-    replies: Receiver<Reply>,
+    replies: Results<Reply>,
     thread: JoinHandle<Client>,
     sent: Option<Configuration>,
     next_report: Instant,
@@ -48,7 +49,8 @@ impl KeeperLink {
     pub(crate) fn start(probes: &Probes, program: PathBuf, run_dir: &Path) -> io::Result<Self> {
         let evidence = probes.expect(Probe::Watchdog, None);
         let client = Client::new(program, run_dir);
-        let ((configurations, inbox), (outbox, replies)) = (channel(), channel());
+        let ((configurations, inbox), replies) = (channel(), Results::default());
+        let outbox = replies.sender();
         let thread = std::thread::Builder::new()
             .name("watchdog".into())
             .spawn(move || {
@@ -62,38 +64,6 @@ impl KeeperLink {
             sent: None,
             next_report: Instant::ZERO,
         })
-    }
-
-    /// Passes changed settings to the keeper, and proposes a record of any new findings.
-    pub(crate) fn poll(&mut self, cx: &mut Context, hosting: &Hosting) {
-        // Without settings, the keeper still watches its entries until they are drained.
-        let own = own_watchdog(cx).filter(|(node, _)| !node.evicted && !cx.is_shut_out());
-        let wanted = own
-            .map(|(node, watchdog)| configuration(cx, hosting, node, watchdog))
-            .unwrap_or_default();
-        if self.sent.as_ref() != Some(&wanted) {
-            let _ended = self
-                .configurations
-                .send(self.sent.insert(wanted.clone()).clone());
-        }
-        let reply = self
-            .replies
-            .try_iter()
-            .last()
-            .filter(|(asked, _)| *asked == wanted);
-        if let Some(((node, watchdog), (_, reply))) = own.zip(reply)
-            && let Some(report) = new_report(watchdog, reply)
-            && now() >= self.next_report
-            && cx.node.lease().acts(now())
-        {
-            self.next_report = now() + REPORT_INTERVAL;
-            let name = node.name.clone();
-            let verb = Verb::RecordWatchdog {
-                node: name.clone(),
-                report,
-            };
-            cx.propose(verb, name, String::new());
-        }
     }
 
     /// Lets the keeper disarm the device, because this machine forgets its cluster.
@@ -110,18 +80,54 @@ impl KeeperLink {
     }
 }
 
+impl Part for KeeperLink {
+    type Uses<'a> = &'a Hosting;
+
+    /// Passes changed settings to the keeper, and proposes a record of any new findings.
+    fn handle(&mut self, cx: &mut Context, hosting: Self::Uses<'_>, wait: &mut Wait<'_>) {
+        wait.on(Topics::CLUSTER | Topics::HOSTS);
+        // Without settings, the keeper still watches its entries until they are drained.
+        let own = own_watchdog(cx).filter(|(node, _)| !node.evicted && !cx.is_shut_out());
+        let wanted = own
+            .map(|(node, watchdog)| configuration(cx, hosting, node, watchdog))
+            .unwrap_or_default();
+        if self.sent.as_ref() != Some(&wanted) {
+            let _ended = self
+                .configurations
+                .send(self.sent.insert(wanted.clone()).clone());
+        }
+        let reply = self
+            .replies
+            .take_last(wait)
+            .filter(|(asked, _)| *asked == wanted);
+        if let Some(((node, watchdog), (_, reply))) = own.zip(reply)
+            && let Some(report) = new_report(watchdog, reply)
+            && now() >= self.next_report
+            && cx.node.lease().acts(now())
+        {
+            self.next_report = now() + REPORT_INTERVAL;
+            let name = node.name.clone();
+            let verb = Verb::RecordWatchdog {
+                node: name.clone(),
+                report,
+            };
+            cx.propose(verb, name, String::new());
+        }
+    }
+}
+
 fn contact_keeper(
     client: &Client,
     evidence: &Evidence,
     inbox: &Receiver<Configuration>,
-    outbox: &Sender<Reply>,
+    outbox: &ResultSender<Reply>,
 ) {
     let mut next = inbox.recv().ok();
     while let Some(wanted) = inbox.try_iter().last().or(next) {
         evidence.renew(Duration::ZERO);
         let mut pause = Duration::MAX;
         if wanted.settings.is_some() || client.files.is_armed() {
-            let _ended = outbox.send((wanted.clone(), client.configure(wanted.clone())));
+            outbox.send((wanted.clone(), client.configure(wanted.clone())));
             pause = CONTACT_INTERVAL;
         }
         evidence.renew(pause);

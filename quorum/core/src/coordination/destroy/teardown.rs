@@ -3,6 +3,7 @@
 use crate::Instant;
 use crate::arbitration::Stopped;
 use crate::disks::manager::Slot;
+use crate::timers::Timed;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -120,5 +121,15 @@ impl Teardown {
         // and no replies will arrive.
         due.exit |= now >= self.deadline + PEERS_TIMEOUT * 2;
         due
+    }
+}
+
+impl Timed for Teardown {
+    fn timers(&self) -> impl Iterator<Item = Instant> {
+        let of_phase = match self.phase {
+            Phase::Lingering { exit_at } => exit_at,
+            Phase::Releasing | Phase::AwaitingReplies | Phase::AwaitingExits => self.deadline,
+        };
+        [of_phase, self.deadline + PEERS_TIMEOUT * 2].into_iter()
     }
 }

@@ -7,6 +7,7 @@ use quorum_core::ids::Position;
 use serde::Serialize;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
+use std::task::Waker;
 use tokio::sync::{mpsc, oneshot};
 
 /// Maximum number of lines buffered for a slow reader.
@@ -111,6 +112,12 @@ impl Reply {
     #[must_use]
     pub fn is_wanted(&self) -> bool {
         !self.requester.is_closed()
+    }
+
+    /// Like [`Self::is_wanted`], and has `waker` woken when the client stops waiting.
+    pub(crate) fn is_wanted_until_woken(&mut self, waker: &Waker) -> bool {
+        let mut context = std::task::Context::from_waker(waker);
+        self.requester.poll_closed(&mut context).is_pending()
     }
 
     fn send(self, answer: ReplyWork) {

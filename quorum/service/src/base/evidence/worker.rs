@@ -1,13 +1,16 @@
 //! Threads for checks that may block.
 
 use super::{Evidence, Probes};
+use crate::base::schedule::Wait;
 use quorum_arbiter::internal::threads;
 use quorum_core::internal::Probe;
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::task::Waker;
 use std::time::Duration;
 
-type Job<T> = Box<dyn FnOnce() -> T + Send>;
+/// A job, and who is woken for its result.
+type Job<T> = (Box<dyn FnOnce() -> T + Send>, Option<Waker>);
 
 /// A thread that runs jobs in order. Once this is dropped, it exits after the last of them.
 pub(crate) struct Worker<T> {
@@ -19,15 +22,16 @@ impl<T: Send + 'static> Worker<T> {
     pub(crate) fn start(name: &str) -> io::Result<Self> {
         let ((jobs, inbox), (outbox, results)) = (channel::<Job<T>>(), channel());
         threads::spawn(name, move || {
-            for job in inbox {
+            for (job, waker) in inbox {
                 let _abandoned = outbox.send(job());
+                waker.into_iter().for_each(Waker::wake);
             }
         })?;
         Ok(Self { jobs, results })
     }
 
     pub(crate) fn submit(&self, job: impl FnOnce() -> T + Send + 'static) {
-        let _ended = self.jobs.send(Box::new(job));
+        let _ended = self.jobs.send((Box::new(job), None));
     }
 
     pub(crate) fn result(&self) -> Option<T> {
@@ -56,11 +60,12 @@ impl<T> Default for ProbeThread<T> {
 }
 
 impl<T: Send + 'static> ProbeThread<T> {
-    /// Begins a check unless one is running. If the host denies a thread, the result is expected
-    /// all the same, and the next call tries again.
+    /// Begins a check unless one is running. Its result wakes the part. If the host denies a thread,
+    /// the result is expected all the same, and the next call tries again.
     pub(crate) fn begin(
         &mut self,
         probes: &Probes,
+        wait: &Wait<'_>,
         probe: Probe,
         target: Option<&str>,
         check: impl FnOnce() -> T + Send + 'static,
@@ -75,7 +80,9 @@ impl<T: Send + 'static> ProbeThread<T> {
             .take()
             .or_else(|| Worker::start(probe.name()).ok());
         if let Some(worker) = &self.worker {
-            worker.submit(check);
+            let _ended = worker
+                .jobs
+                .send((Box::new(check), Some(wait.waker().clone())));
         }
     }
 

@@ -92,12 +92,14 @@ impl StoreWriter {
     }
 
     /// Queues the whole database if records were lost and the queue has room. Does not block.
-    pub(crate) fn catch_up(&mut self, database: &Database) {
+    /// Returns whether the writer has caught up.
+    pub(crate) fn catch_up(&mut self, database: &Database) -> bool {
         if self.is_behind.load(Ordering::Relaxed)
             && self.waiting.load(Ordering::Relaxed) <= QUEUE_MAX / 2
         {
             self.replace(database);
         }
+        !self.is_behind.load(Ordering::Relaxed)
     }
 
     /// Queues a complete database that replaces the stored one. Does not block.

@@ -20,6 +20,7 @@ pub(crate) mod witnesses;
 
 use crate::base::conditions::{Condition, DiskDetails, Machine};
 use crate::base::journal::Journal;
+use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, ServeError};
 use hosts::Hosts;
 use own_disk::OwnDisk;
@@ -42,8 +43,8 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Interval between polls of the database and the probes.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Shortest interval between two runs, each of which visits every host.
+const RUN_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// Delay before a request that has had no effect is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -59,10 +60,9 @@ pub(crate) struct Hosting {
     own: OwnDisk,
     /// The hosts as last read, because reading them parses every node's key and addresses.
     hosts: RefCell<Arc<Hosts>>,
-    /// Whether the replica named any hosted disk at the last poll.
+    /// Whether the replica named any hosted disk at the last run.
     is_in_use: bool,
     probes: Probes,
-    next_poll: Instant,
     /// The quorum disk layout that this node last requested, and the time of the request.
     last_request: Option<(Layout, Instant)>,
     pending_witnesses: Vec<witnesses::PendingWitness>,
@@ -110,7 +110,6 @@ impl Hosting {
             own,
             hosts: RefCell::new(Arc::new(hosts)),
             is_in_use,
-            next_poll: Instant::ZERO,
             last_request: None,
             pending_witnesses: Vec::new(),
             stops: Vec::new(),
@@ -124,42 +123,6 @@ impl Hosting {
             *hosts = Arc::new(Hosts::of(replica, &cx.seat, self.cluster, key));
         }
         Arc::clone(&hosts)
-    }
-
-    /// Keeps the hosted disks in sync with the database. A new node must get access to the disks
-    /// before it needs them. An evicted node must lose access.
-    pub(crate) fn poll(&mut self, cx: &mut Context) {
-        let at = now();
-        if at < self.next_poll {
-            return;
-        }
-        self.next_poll = at + POLL_INTERVAL;
-        let hosts = self.hosts(cx);
-        self.is_in_use = hosts.choice.has_hosted_disks();
-        let on_nodes = hosts.all.iter().filter(|_| self.is_in_use);
-        let on_nodes =
-            on_nodes.filter_map(|one| Some((one.disk.place(self.cluster).wwid, one.node?)));
-        cx.node.set_disk_hosts(on_nodes.collect());
-        let roster = hosts.roster(cx.identity.fingerprint());
-        self.own.poll(roster, self.is_in_use);
-        for one in &hosts.all {
-            self.caller.update_addresses(&one.disk);
-        }
-        let probed = hosts.candidates().filter(|one| self.is_serving(one));
-        let probed = probed.map(|one| {
-            let roster = hosts.roster(one.disk.fingerprint);
-            (one.disk.clone(), roster)
-        });
-        self.probes.watch(probed.collect());
-        self.probes.set_relaxed(!cx.node.may_need_disks_soon(at));
-        self.poll_pending_witnesses(cx, &hosts);
-        self.poll_pending_stops(cx);
-        if matches!(cx.node.role(at), Role::Owner { .. })
-            && self.stops.is_empty()
-            && let Some(layout) = self.wanted_layout(cx, &hosts, None)
-        {
-            self.request_layout(cx, &hosts, layout);
-        }
     }
 
     /// Returns the quorum disk layout that the policy chooses if the node `stopping` is about to
@@ -295,6 +258,54 @@ impl Hosting {
             disks: disks.collect(),
             proposed: self.proposed_disks(&hosts),
         })
+    }
+}
+
+impl Part for Hosting {
+    type Uses<'a> = ();
+
+    /// Keeps the hosted disks in sync with the database. A new node must get access to the disks
+    /// before it needs them. An evicted node must lose access.
+    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
+        let at = now();
+        self.caller.set_observer(wait.waker());
+        let hosts = self.hosts(cx);
+        self.is_in_use = hosts.choice.has_hosted_disks();
+        let on_nodes = hosts.all.iter().filter(|_| self.is_in_use);
+        let on_nodes =
+            on_nodes.filter_map(|one| Some((one.disk.place(self.cluster).wwid, one.node?)));
+        cx.node.set_disk_hosts(on_nodes.collect());
+        let roster = hosts.roster(cx.identity.fingerprint());
+        self.own.poll(roster, self.is_in_use, wait);
+        for one in &hosts.all {
+            self.caller.update_addresses(&one.disk);
+        }
+        let probed = hosts.candidates().filter(|one| self.is_serving(one));
+        let probed = probed.map(|one| {
+            let roster = hosts.roster(one.disk.fingerprint);
+            (one.disk.clone(), roster)
+        });
+        if !self.probes.watch(probed.collect()) {
+            wait.until([at + RETRY_INTERVAL]);
+        }
+        self.probes.set_relaxed(!cx.node.may_need_disks_soon(at));
+        self.poll_pending_witnesses(cx, &hosts, wait);
+        self.poll_pending_stops(cx);
+        wait.until(self.stops.iter().map(|stop| stop.until));
+        if matches!(cx.node.role(at), Role::Owner { .. })
+            && self.stops.is_empty()
+            && let Some(layout) = self.wanted_layout(cx, &hosts, None)
+        {
+            self.request_layout(cx, &hosts, layout);
+        }
+        wait.until(
+            self.last_request
+                .as_ref()
+                .map(|(_, at)| *at + RETRY_INTERVAL),
+        );
+        wait.on(Topics::CLUSTER | Topics::CHANGES | Topics::DISKS);
+        wait.at_most_every(RUN_INTERVAL_MIN);
+        cx.news |= Topics::HOSTS;
     }
 }
 

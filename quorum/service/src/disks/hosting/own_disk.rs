@@ -5,6 +5,7 @@
 //! returning node to them.
 
 use crate::base::journal::Journal;
+use crate::base::schedule::{Results, Wait};
 use crate::base::{ServeError, event_text};
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
@@ -52,7 +53,8 @@ pub(super) struct OwnDisk {
     settings: Settings,
     served: Option<Served>,
     /// The thread that opens the disk. Formatting takes too long for the node's thread.
-    opening: Option<JoinHandle<Result<Served, ServeError>>>,
+    opening: Option<JoinHandle<()>>,
+    opened: Results<Result<Served, ServeError>>,
     /// The time and the error of the last failed attempt.
     failure: Option<(Instant, String)>,
 }
@@ -65,6 +67,7 @@ impl OwnDisk {
             served: served.transpose()?,
             settings,
             opening: None,
+            opened: Results::default(),
             failure: None,
         })
     }
@@ -72,26 +75,28 @@ impl OwnDisk {
     /// Updates the roster, and opens the disk if the replica names hosted disks (`is_named`) or
     /// this node has searched for its own. The search covers the check before a move, and a replica
     /// that is older than the move.
-    pub(super) fn poll(&mut self, roster: Roster, is_named: bool) {
-        let finished = self.opening.take_if(|thread| thread.is_finished());
-        match finished.and_then(|thread| thread.join().ok()) {
-            Some(Ok(served)) => self.served = Some(served),
-            Some(Err(why)) => self.record_failure(&why),
-            None => {}
+    pub(super) fn poll(&mut self, roster: Roster, is_named: bool, wait: &mut Wait<'_>) {
+        for result in self.opened.take(wait) {
+            self.opening = None;
+            match result {
+                Ok(served) => self.served = Some(served),
+                Err(why) => self.record_failure(&why),
+            }
         }
         if let Some((unit, _)) = &self.served {
             return unit.set_roster(roster);
         }
-        let is_due = (self.failure.as_ref()).is_none_or(|(at, _)| now() >= *at + RETRY_INTERVAL);
+        let is_due =
+            (self.failure.as_ref()).is_none_or(|(at, _)| wait.has_passed(*at + RETRY_INTERVAL));
         if self.opening.is_none()
             && is_due
             && (self.settings.caller.take_own_disk_request() || is_named)
         {
-            let settings = self.settings.clone();
+            let (settings, opened) = (self.settings.clone(), self.opened.sender());
             let thread = std::thread::Builder::new().name("qctl-disk".into());
-            match thread.spawn(move || settings.serve(roster)) {
+            match thread.spawn(move || opened.send(settings.serve(roster))) {
                 Ok(thread) => self.opening = Some(thread),
-                Err(why) => self.record_failure(&why.into()),
+                Err(why) => self.opened.sender().send(Err(why.into())),
             }
         }
     }

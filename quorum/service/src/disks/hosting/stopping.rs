@@ -24,7 +24,7 @@ pub(super) struct PendingStop {
     ask: Ask,
     verb: Verb,
     goal: Option<Goal>,
-    until: Instant,
+    pub(super) until: Instant,
 }
 
 /// Returns the node that may be switched off after this change.

@@ -4,6 +4,7 @@ use super::hosts::{Hosts, WITNESSES_KEY};
 use crate::base::Context;
 use crate::base::client::Ask;
 use crate::base::host::record_port_addresses;
+use crate::base::schedule::Wait;
 use crate::disks::hosting::{Hosting, submit_hosting_change};
 use quorum_api::admin::Problem;
 use quorum_api::requests::{Invitation, InviteWitness};
@@ -176,7 +177,12 @@ impl Hosting {
     }
 
     /// Replies to the pending witnesses that are now recorded or have timed out.
-    pub(super) fn poll_pending_witnesses(&mut self, cx: &Context, hosts: &Hosts) {
+    pub(super) fn poll_pending_witnesses(
+        &mut self,
+        cx: &Context,
+        hosts: &Hosts,
+        wait: &mut Wait<'_>,
+    ) {
         for pending in std::mem::take(&mut self.pending_witnesses) {
             if hosts.all.iter().any(|host| host.disk == pending.disk) {
                 let admission = WitnessAdmission {
@@ -187,7 +193,7 @@ impl Hosting {
                 };
                 let answer = serde_json::to_vec(&admission).unwrap_or_default();
                 pending.joiner.welcome(answer);
-            } else if now() >= pending.until {
+            } else if wait.has_passed(pending.until) {
                 let why = "timed out registering the witness; check that the cluster has an owner";
                 pending.joiner.refuse(why);
             } else {

@@ -3,6 +3,7 @@
 use super::Replication;
 use super::report::{Report, Reports};
 use crate::base::Context;
+use crate::base::schedule::Wait;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::{Incarnation, NodeNumber};
@@ -47,12 +48,15 @@ impl Replication {
         node == cx.me || self.senders.get(&node) == Some(&incarnation(cx, node))
     }
 
-    pub(super) fn exchange_reports(&mut self, cx: &mut Context, at: Instant) {
-        let since = at.saturating_since(self.reported_at);
-        if since >= REPORT_EVERY && !self.workers.is_empty() {
-            self.repeat_reports(cx);
+    pub(super) fn exchange_reports(&mut self, cx: &mut Context, at: Instant, wait: &mut Wait<'_>) {
+        if !self.workers.is_empty() {
+            if at >= self.reported_at + REPORT_EVERY {
+                self.repeat_reports(cx);
+            }
+            wait.until([self.reported_at + REPORT_EVERY]);
         }
         self.request_missing_reports(cx, at);
+        wait.until(self.report_requests.values().map(|(_, due_at, _)| *due_at));
     }
 
     /// Requests reports from the members that have sent none since they started.
@@ -116,12 +120,7 @@ impl Replication {
         notification: Notification,
     ) {
         self.senders.insert(node, incarnation(cx, node));
-        let before = self.reports.insert(node, notification.reports);
-        if before.as_ref() != self.reports.get(&node) {
-            // Poll immediately, because a group that is starting on the sender may be waiting for
-            // this node.
-            self.last_poll.1 = Instant::ZERO;
-        }
+        self.reports.insert(node, notification.reports);
         if notification.wants_yours {
             self.send_reports_to(cx, node);
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// How long after the loss of the primary a standby that cannot serve leaves the group to a better
 /// one. That one may be ruled out for a reason that only the owner knows.
-const YIELD_MAX: Duration = Duration::from_secs(30);
+pub(super) const YIELD_MAX: Duration = Duration::from_secs(30);
 
 impl Replication {
     /// Returns each such group, with the reason.

@@ -24,11 +24,12 @@ mod worker_input;
 pub(crate) use exchange::Notification;
 
 use crate::base::client::Ask;
+use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, EventSender, clock, event_text};
-use crate::groups::guests::Guests;
 use contents::{Contents, ReportedContent};
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
+use quorum_core::change::Verb;
 use quorum_core::copies::internal::{first_entry, may_lose_partition};
 use quorum_core::copies::{Proposal, RemoteDataPresence, ReplicationContext};
 use quorum_core::ids::{Incarnation, NodeNumber, Position};
@@ -49,9 +50,9 @@ use worker_input::{WorkerInput, WorkerMessage};
 
 /// The author name used for every change to a group's record of current copies.
 pub(crate) const AUTHOR: &str = "copies";
-/// Interval at which the groups' threads receive membership updates. They receive database changes
-/// immediately.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Delay before a thread that the host has denied is started again.
+const SPAWN_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
 /// How long a node may be unreachable before it is removed from the record of current copies.
 const NODE_ABSENCE_TIMEOUT: Duration = Duration::from_millis(250);
 
@@ -89,8 +90,9 @@ pub(crate) struct Replication {
     senders: BTreeMap<NodeNumber, Option<Incarnation>>,
     /// Change requests that are waiting for a newer report about a copy, each with its arrival
     /// time.
-    pub(crate) deferred: Vec<(Ask, Instant)>,
-    last_poll: (Position, Instant),
+    pub(crate) deferred: Vec<(Ask, Verb, Instant)>,
+    /// Those that need not wait any longer.
+    pub(crate) resumed: Vec<(Ask, Instant)>,
     reported_at: Instant,
     /// The members that were sent the current reports on their current connection.
     informed: BTreeSet<NodeNumber>,
@@ -111,7 +113,7 @@ impl Replication {
             reports: BTreeMap::new(),
             senders: BTreeMap::new(),
             deferred: Vec::new(),
-            last_poll: (Position::START, Instant::ZERO),
+            resumed: Vec::new(),
             reported_at: Instant::ZERO,
             informed: BTreeSet::new(),
             report_requests: BTreeMap::new(),
@@ -130,49 +132,17 @@ impl Replication {
         }
     }
 
-    /// Returns whether this node keeps a copy of any group.
-    pub(crate) fn has_workers(&self) -> bool {
-        !self.workers.is_empty()
-    }
-
     fn report(&self, node: NodeNumber, group: &str) -> Option<&Report> {
         self.reports.get(&node)?.get(group)
     }
 
-    /// Forwards changes to the groups' threads.
-    pub(crate) fn poll(&mut self, cx: &mut Context, guests: &mut Guests) {
-        let (at, position) = (now(), cx.node.copy().position());
-        let (known, then) = self.last_poll;
-        let has_changed = position != known && !self.replicated.is_empty();
-        if !has_changed && at < then + POLL_INTERVAL {
-            return;
-        }
-        self.last_poll = (position, at);
-        let groups = &cx.node.views().groups;
-        for name in groups.changed_since(&self.known) {
-            match groups.get(name).and_then(|group| group.replicated().next()) {
-                Some(_) => self.replicated.insert(name.clone()),
-                None => self.replicated.remove(name),
-            };
-            match groups.get(name).and_then(|group| group.standby_of.clone()) {
-                Some(leader) => self.readers.insert(name.clone(), leader),
-                None => self.readers.remove(name),
-            };
-        }
-        self.known = groups.clone();
-        let names = self.replicated.iter().chain(self.workers.keys());
-        for name in names.cloned().collect::<BTreeSet<String>>() {
-            self.update_copy_worker(cx, &name, at);
-        }
-        let unfit = self.unfit_groups(cx, at);
-        if unfit != cx.unfit_for_copies {
-            cx.unfit_for_copies = unfit;
-            guests.republish_unfit(cx);
-        }
-        self.exchange_reports(cx, at);
-    }
-
-    fn update_copy_worker(&mut self, cx: &mut Context, name: &str, at: Instant) {
+    fn update_copy_worker(
+        &mut self,
+        cx: &mut Context,
+        name: &str,
+        at: Instant,
+        wait: &mut Wait<'_>,
+    ) {
         let Some(input) = self.copy_worker_input(cx, name, at) else {
             // Retire the copy only while this node has a lease. Otherwise the group may only appear
             // deleted, because the database replica lists no groups while it is being refetched.
@@ -194,7 +164,6 @@ impl Replication {
         }
         let (inbox, group) = (self.inbox.clone(), name.to_owned());
         let emit = move |event| drop(inbox.send((group.clone(), event)));
-        // If the thread cannot be spawned, the next poll retries.
         if let Ok(sender) = replica::start(&cx.probes, &self.places, name, input.clone(), emit) {
             let asked = None;
             let worker = WorkerHandle {
@@ -203,6 +172,8 @@ impl Replication {
                 pending: asked,
             };
             self.workers.insert(name.to_owned(), worker);
+        } else {
+            wait.until([at + SPAWN_RETRY_INTERVAL]);
         }
     }
 
@@ -391,6 +362,46 @@ impl Replication {
         let request = cx.new_request(verb, AUTHOR.into(), reason, false, None);
         let ticket = cx.node.ask_for_part(clock(), ServicePart::Copies, request);
         worker.pending = Some((ticket, number));
+    }
+}
+
+impl Part for Replication {
+    type Uses<'a> = ();
+
+    /// Forwards changes to the groups' threads.
+    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
+        let at = now();
+        let groups = &cx.node.views().groups;
+        for name in groups.changed_since(&self.known) {
+            match groups.get(name).and_then(|group| group.replicated().next()) {
+                Some(_) => self.replicated.insert(name.clone()),
+                None => self.replicated.remove(name),
+            };
+            match groups.get(name).and_then(|group| group.standby_of.clone()) {
+                Some(leader) => self.readers.insert(name.clone(), leader),
+                None => self.readers.remove(name),
+            };
+        }
+        self.known = groups.clone();
+        let names = self.replicated.iter().chain(self.workers.keys());
+        for name in names.cloned().collect::<BTreeSet<String>>() {
+            self.update_copy_worker(cx, &name, at, wait);
+        }
+        let unfit = self.unfit_groups(cx, at);
+        if unfit != cx.unfit_for_copies {
+            cx.unfit_for_copies = unfit;
+            cx.news |= Topics::FITNESS;
+        }
+        self.exchange_reports(cx, at, wait);
+        self.resume_changes(cx, wait);
+        if !self.workers.is_empty() {
+            for peer in cx.node.others().filter(|peer| !peer.heard) {
+                wait.until(
+                    [NODE_ABSENCE_TIMEOUT, fitness::YIELD_MAX].map(|span| peer.since + span),
+                );
+            }
+        }
+        wait.on(Topics::CLUSTER);
     }
 }
 

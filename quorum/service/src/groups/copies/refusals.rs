@@ -2,6 +2,7 @@
 //! owner.
 
 use crate::base::Context;
+use crate::base::schedule::Wait;
 use crate::groups::copies::Replication;
 use quorum_api::admin::Problem;
 use quorum_core::Instant;
@@ -50,6 +51,18 @@ impl Replication {
     pub(crate) fn needs_newer_report(&self, cx: &Context, verb: &Verb, since: Instant) -> bool {
         self.may_use_copy(cx, verb).is_err()
             && quorum_arbiter::host::now() < since + REPORT_DELAY_MAX
+    }
+
+    /// Lets the deferred changes go on that have got their report, or have waited long enough.
+    pub(super) fn resume_changes(&mut self, cx: &Context, wait: &mut Wait<'_>) {
+        for (ask, verb, since) in std::mem::take(&mut self.deferred) {
+            if self.needs_newer_report(cx, &verb, since) {
+                wait.until([since + REPORT_DELAY_MAX]);
+                self.deferred.push((ask, verb, since));
+            } else {
+                self.resumed.push((ask, since));
+            }
+        }
     }
 
     /// Rejects a change that would start from a copy that its node reports as incomplete, or that

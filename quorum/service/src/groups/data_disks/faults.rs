@@ -4,7 +4,7 @@ use super::DataDisks;
 use crate::base::Context;
 use crate::base::conditions::reported::teardown::Fault;
 use crate::base::node_faults::{NodeFault, Reporter};
-use quorum_arbiter::host::now;
+use crate::base::schedule::Wait;
 use quorum_core::internal::Probe;
 use quorum_core::resource::StorageAccess;
 use quorum_core::resource::internal::records;
@@ -13,14 +13,14 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 impl DataDisks {
-    pub(super) fn report_faults(&mut self, cx: &mut Context) {
-        let time = now();
-        if time < self.next_report {
+    pub(super) fn report_faults(&mut self, cx: &mut Context, wait: &mut Wait<'_>) {
+        let has_records = records(cx.node.views()).next().is_some();
+        let is_in_use = has_records || !self.runs.is_empty();
+        if is_in_use && !wait.is_due(&mut self.next_report, INTERVAL) {
             return;
         }
-        self.next_report = time + INTERVAL;
         let (mut state, mut faults) = (self.shared.state(), Vec::new());
-        if records(cx.node.views()).next().is_some() {
+        if has_records {
             state
                 .paths_awaited
                 .get_or_insert_with(|| cx.probes.expect(Probe::DataPaths, None));

@@ -17,6 +17,7 @@ mod shared;
 mod taking;
 mod verifying;
 
+use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, clock, event_text};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
@@ -143,25 +144,6 @@ impl DataDisks {
         }
     }
 
-    /// Does what is due. Returns whether the node may have new outputs.
-    pub(super) fn poll(&mut self, cx: &mut Context) -> bool {
-        let mut updates = Vec::new();
-        let is_dirty = std::mem::take(&mut self.is_dirty);
-        if is_dirty {
-            self.shared.publish(cx.node.views());
-            self.open_runs(cx);
-            updates = self.chores.poll(cx, &self.shared);
-        }
-        let mut has_changed = self.follow_runs(cx, is_dirty) || !updates.is_empty();
-        self.send_starts(cx);
-        has_changed |= self.finish_releases(cx);
-        self.report_faults(cx);
-        for update in updates {
-            self.propose(cx, update);
-        }
-        has_changed
-    }
-
     /// Requests a change unless it is still on its way. Repeats would pile up at a slow owner.
     fn propose(&mut self, cx: &mut Context, update: Update) {
         self.proposed
@@ -272,6 +254,32 @@ impl DataDisks {
             }
         }
         report_overdue_teardowns(&mut cx.node, clock(), overdue) || has_changed
+    }
+}
+
+impl Part for DataDisks {
+    type Uses<'a> = ();
+
+    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
+        let mut updates = Vec::new();
+        let is_dirty = std::mem::take(&mut self.is_dirty);
+        if is_dirty {
+            self.shared.publish(cx.node.views());
+            self.open_runs(cx);
+            updates = self.chores.poll(cx, &self.shared);
+        }
+        let mut has_changed = self.follow_runs(cx, is_dirty) || !updates.is_empty();
+        self.send_starts(cx);
+        has_changed |= self.finish_releases(cx);
+        self.report_faults(cx, wait);
+        for update in updates {
+            self.propose(cx, update);
+        }
+        // The rights of a run follow the node's runner, lease and steps.
+        let is_in_use = !self.runs.is_empty() || !self.releasing.is_empty();
+        wait.on(Topics::INPUT.only_if(is_in_use));
+        wait.until(self.releasing.values().copied());
+        cx.news |= Topics::INPUT.only_if(has_changed);
     }
 }
 

@@ -4,6 +4,7 @@
 use super::returning;
 use super::watch::{Notices, Report, Reporter, Snapshot, Watch, initial_guest_notices};
 use crate::base::event_text::new_event;
+use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, EventSender, clock};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
@@ -98,11 +99,6 @@ impl Guests {
         }
     }
 
-    /// Publishes the unfit groups again after another source of obstacles has changed.
-    pub(crate) fn republish_unfit(&mut self, cx: &mut Context) {
-        self.report_unfit(cx, self.unfit.clone());
-    }
-
     /// Publishes the groups that this node cannot run.
     pub(crate) fn report_unfit(&mut self, cx: &mut Context, groups: BTreeMap<String, String>) {
         self.unfit.clone_from(&groups);
@@ -187,7 +183,7 @@ impl Guests {
             }
         }
         self.notices = notices;
-        self.republish_unfit(cx);
+        self.report_unfit(cx, self.unfit.clone());
     }
 
     /// Submits a change for a guest. Sends a new request immediately. Repeats an identical request
@@ -211,6 +207,18 @@ fn guest_snapshot(cx: &Context) -> Snapshot {
         views: cx.node.copy().database().views().clone(),
         cluster: cx.seat.name.clone(),
         node: node.to_owned(),
+    }
+}
+
+impl Part for Guests {
+    type Uses<'a> = ();
+
+    /// Publishes the groups that this node cannot run because of its secrets or copies.
+    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
+        if wait.has_news(Topics::FITNESS) {
+            self.report_unfit(cx, self.unfit.clone());
+        }
+        wait.on(Topics::FITNESS);
     }
 }
 

@@ -6,6 +6,7 @@
 use crate::base::Context;
 use crate::base::conditions::reported::stray::{Fault, Symptom};
 use crate::base::node_faults::{NodeFault, Reporter};
+use crate::base::schedule::{Results, Wait};
 use crate::groups::adoption::units_of;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
@@ -18,7 +19,7 @@ use quorum_core::views::{Group, Resource};
 use quorum_resources::kinds::handed_on::detect_on_this_node;
 use quorum_resources::kinds::unit::detect_delegation;
 use std::collections::BTreeMap;
-use std::thread::{Builder, JoinHandle};
+use std::thread::Builder;
 use std::time::Duration;
 
 /// The shortest interval between two searches. A group's report changes with each status message.
@@ -31,21 +32,23 @@ type Warnings = BTreeMap<String, Vec<Fault>>;
 pub(super) struct Delegations {
     /// This node's reports when the last search began.
     reports: SharedMap<String, GroupReport>,
-    search: Option<JoinHandle<Warnings>>,
+    is_searching: bool,
+    found: Results<Warnings>,
     next_search: Instant,
     warnings: Warnings,
 }
 
 impl Delegations {
-    pub(super) fn poll(&mut self, cx: &mut Context) {
-        if let Some(search) = self.search.take_if(|one| one.is_finished()) {
-            self.warnings.extend(search.join().unwrap_or_default());
+    pub(super) fn poll(&mut self, cx: &mut Context, wait: &mut Wait<'_>) {
+        if let Some(found) = self.found.take_last(wait) {
+            self.is_searching = false;
+            self.warnings.extend(found);
             self.warnings.retain(|_, found| !found.is_empty());
             let faults = self.warnings.values().flatten().cloned();
             cx.node_faults
                 .set(Reporter::Delegations, faults.map(NodeFault::Stray));
         }
-        let is_due = self.search.is_none() && now() >= self.next_search;
+        let is_due = !self.is_searching && wait.has_roughly_passed(self.next_search);
         let Some(state) = cx.node.reports().get(&cx.me).filter(|_| is_due) else {
             return;
         };
@@ -68,8 +71,13 @@ impl Delegations {
                 (name, found.unwrap_or_default())
             }))
         };
-        if let Ok(thread) = Builder::new().name("delegations".into()).spawn(search) {
-            (self.search, self.reports) = (Some(thread), state.groups.clone());
+        let (thread, found) = (
+            Builder::new().name("delegations".into()),
+            self.found.sender(),
+        );
+        match thread.spawn(move || found.send(search())) {
+            Ok(_) => (self.is_searching, self.reports) = (true, state.groups.clone()),
+            Err(_) => wait.until([self.next_search]),
         }
     }
 }

@@ -32,7 +32,7 @@ pub(super) struct Progress {
 
 pub(super) struct Drain {
     progress: Mutex<Progress>,
-    overdue_at: Instant,
+    pub(super) overdue_at: Instant,
     ungated_groups: Vec<(String, Locations)>,
     inbox: EventSender,
 }

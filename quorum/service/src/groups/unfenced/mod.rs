@@ -7,6 +7,7 @@ mod drain;
 mod entry;
 mod locations;
 
+use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, clock, event_text};
 use entry::Entry;
 use quorum_arbiter::host::now;
@@ -111,7 +112,7 @@ impl StorageGuard {
     }
 
     /// Advances all entries. Returns whether the node may have new outputs.
-    pub(crate) fn poll(&mut self, cx: &mut Context) -> bool {
+    fn advance(&mut self, cx: &mut Context) -> bool {
         let waiting = self.count_awaited(cx);
         for entry in self.entries.values_mut() {
             entry.advance(cx, self.lease_end);
@@ -224,6 +225,24 @@ impl StorageGuard {
                 entry.has_started = true;
                 entry.answer_steps(cx, &StepAnswer::Done);
             }
+        }
+    }
+}
+
+impl Part for StorageGuard {
+    type Uses<'a> = ();
+
+    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
+        let has_changed = self.advance(cx);
+        cx.news |= Topics::INPUT.only_if(has_changed);
+        if !self.entries.is_empty() {
+            // What an entry may do follows the node's runner, lease and steps.
+            wait.on(Topics::INPUT);
+            let drains = self
+                .entries
+                .values()
+                .filter_map(|entry| entry.drain.as_ref());
+            wait.until(drains.map(|drain| drain.overdue_at).chain(self.lease_end));
         }
     }
 }

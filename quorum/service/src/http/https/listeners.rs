@@ -72,6 +72,7 @@ impl Listeners {
         mut policies: watch::Receiver<Arc<Policy>>,
         states: watch::Sender<Option<State>>,
         report: impl Fn(&Listening),
+        on_checked: impl Fn(),
     ) {
         let mut reported = Listening::default();
         let mut failing_since = None;
@@ -103,6 +104,7 @@ impl Listeners {
                 dates: self.dates(),
                 failure: failure.filter(|_| since.elapsed() >= CHECK_INTERVAL),
             }));
+            on_checked();
             evidence.renew(if is_open {
                 CHECK_INTERVAL
             } else {

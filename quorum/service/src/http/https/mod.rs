@@ -64,12 +64,13 @@ pub(crate) struct HttpsServer {
 impl HttpsServer {
     /// Starts the server without any listener. The server stores its self-signed certificate in
     /// `directory`. It passes its state to `report`, for the journal, whenever the addresses, the
-    /// certificate or an error change.
+    /// certificate or an error change. It calls `on_checked` after each check of them.
     pub(crate) fn start(
         probes: &Probes,
         directory: PathBuf,
         on_requests: impl Fn(Vec<Ask>) + Send + Sync + 'static,
         report: impl Fn(&Listening) + Send + 'static,
+        on_checked: impl Fn() + Send + 'static,
     ) -> io::Result<Self> {
         let (policy, policies) = watch::channel(Arc::default());
         let (states, state) = watch::channel(None);
@@ -77,7 +78,7 @@ impl HttpsServer {
         let thread = runtime::thread("qctl-https", move || async move {
             let gate = Gate::new(policies.clone(), Intake::open(on_requests));
             Listeners::new(directory, gate)
-                .run(&evidence, policies, states, report)
+                .run(&evidence, policies, states, report, on_checked)
                 .await;
         })?;
         Ok(Self {

@@ -10,6 +10,7 @@ use crate::base::Context;
 use crate::base::changes::ParsedChange;
 use crate::base::client::Ask;
 use crate::base::conditions::{Condition, NodeDetails};
+use crate::base::schedule::{Part, Topics, Wait};
 use crate::disks::hosting::Hosting;
 use quorum_api::admin::Problem;
 use quorum_api::documents::{MachineVersion, Versions};
@@ -22,6 +23,10 @@ use quorum_net::comms::InvitedJoiner;
 use quorum_net::version::{Build, WithBuild};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Shortest interval between two runs, each of which visits every peer.
+const RUN_INTERVAL_MIN: Duration = Duration::from_millis(90);
 
 /// What a node reports about its program.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -97,22 +102,6 @@ impl Reports {
         }
     }
 
-    /// Sends this node's version report to the peers that lack it and send no regular heartbeats.
-    pub(crate) fn report_to_listed_peers(&mut self, cx: &mut Context) {
-        if !cx.node.relies_on_rosters() {
-            return;
-        }
-        let due = cx
-            .node
-            .others()
-            .filter(|peer| peer.heard && !self.sent.contains_key(&peer.node));
-        let due =
-            due.filter_map(|peer| Some((peer.node, peer.life?, cx.node.level_of(peer.node)?)));
-        for (peer, incarnation, level) in due.collect::<Vec<_>>() {
-            self.report_version(cx, peer, incarnation, level);
-        }
-    }
-
     pub(crate) fn document(&self, cx: &Context, hosting: &Hosting) -> Versions {
         let views = cx.node.views();
         let heard = cx.node.others().filter(|other| other.heard);
@@ -164,6 +153,28 @@ impl Reports {
             return Err(Problem::new(code::REFUSED, what, next));
         }
         Ok((Verb::RaiseLevel { level }, None))
+    }
+}
+
+impl Part for Reports {
+    type Uses<'a> = ();
+
+    /// Sends this node's version report to the peers that lack it and send no regular heartbeats.
+    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
+        wait.on(Topics::PEERS | Topics::STANDING);
+        wait.at_most_every(RUN_INTERVAL_MIN);
+        if !cx.node.relies_on_rosters() {
+            return;
+        }
+        let due = cx
+            .node
+            .others()
+            .filter(|peer| peer.heard && !self.sent.contains_key(&peer.node));
+        let due =
+            due.filter_map(|peer| Some((peer.node, peer.life?, cx.node.level_of(peer.node)?)));
+        for (peer, incarnation, level) in due.collect::<Vec<_>>() {
+            self.report_version(cx, peer, incarnation, level);
+        }
     }
 }
 

@@ -10,6 +10,7 @@ use crate::base::Context;
 use crate::base::conditions::reported::log_damage;
 use crate::base::conditions::reported::quorum_disk::{Fault, Symptom};
 use crate::base::node_faults::{NodeFault, Reporter};
+use crate::base::schedule::{Part, Topics, Wait};
 use crate::disks::Disks;
 use crate::disks::hosting::votes::all_shared_disks;
 use monitor::PathMonitor;
@@ -23,7 +24,11 @@ use scsi::disk::internal::Attentions;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Shortest interval between two runs.
+const RUN_INTERVAL_MIN: Duration = Duration::from_millis(250);
+
+/// Interval between two checks for the faults that count only after they have lasted.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long the owner may take to register a path, in addition to a few defence rounds.
 const REGISTRATION_WAIT: Duration = Duration::from_secs(4);
@@ -31,23 +36,26 @@ const REGISTRATION_WAIT: Duration = Duration::from_secs(4);
 /// This node's probes.
 #[derive(Default)]
 pub(crate) struct DiskHealth {
-    next_poll: Instant,
+    next_check: Instant,
     /// The monitors of the shared disks, by world-wide name.
     monitors: BTreeMap<String, PathMonitor>,
 }
 
-impl DiskHealth {
+impl Part for DiskHealth {
+    type Uses<'a> = &'a Disks;
+
     /// Reports the current faults.
-    pub(crate) fn poll(&mut self, cx: &mut Context, disks: &Disks) {
-        if now() < self.next_poll {
-            return;
-        }
-        self.next_poll = now() + POLL_INTERVAL;
+    fn handle(&mut self, cx: &mut Context, disks: Self::Uses<'_>, wait: &mut Wait<'_>) {
+        wait.is_due(&mut self.next_check, CHECK_INTERVAL);
+        wait.on(Topics::DISKS | Topics::DATABASE | Topics::STANDING);
+        wait.at_most_every(RUN_INTERVAL_MIN);
         let damage = damaged_logs(cx, disks);
         // A refused claim also counts as a failed write, whose advice would mislead.
         let is_refused = damage.iter().any(log_damage::Fault::blocks_takeover);
         let unwritable = log_fault(cx).filter(|_| !is_refused);
-        let faults = unwritable.into_iter().chain(self.path_faults(cx, disks));
+        let faults = unwritable
+            .into_iter()
+            .chain(self.path_faults(cx, disks, wait));
         let faults = faults.chain(unregistered_paths(disks));
         let damage = damage.into_iter().map(NodeFault::LogDamage);
         cx.node_faults.set(
@@ -55,8 +63,10 @@ impl DiskHealth {
             damage.chain(faults.map(NodeFault::QuorumDisk)),
         );
     }
+}
 
-    fn path_faults(&mut self, cx: &Context, disks: &Disks) -> Vec<Fault> {
+impl DiskHealth {
+    fn path_faults(&mut self, cx: &Context, disks: &Disks, wait: &mut Wait<'_>) -> Vec<Fault> {
         let mut before = std::mem::take(&mut self.monitors);
         if !cx.node.views().uses_disk(&cx.seat.own_name) || cx.node.has_left() {
             return Vec::new();
@@ -76,7 +86,7 @@ impl DiskHealth {
                 PathMonitor::start(cx.probes.expect(Probe::QuorumPaths, Some(&place.wwid)))
             });
             let expects_refusal = is_shut_out && set.is_none_or(|set| set.is_voter(&place.wwid));
-            let symptoms = monitor.poll(now(), || {
+            let symptoms = monitor.poll(wait, || {
                 (disks.finder(cx), place.clone(), attentions, expects_refusal)
             });
             faults.extend(symptoms.into_iter().map(|symptom| Fault {

@@ -5,12 +5,13 @@ use super::known_paths::KnownPaths;
 use super::verdict::Verdict;
 use crate::base::conditions::reported::quorum_disk::Symptom;
 use crate::base::evidence::Evidence;
+use crate::base::schedule::{Results, Wait};
 use crate::disks::Finder;
 use quorum_core::Instant;
 use quorum_core::views::DiskPlace;
 use scsi::disk::Options;
 use scsi::disk::internal::{Attentions, PathProbe};
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
 /// Interval between probes, and the time that a path has to respond.
@@ -22,25 +23,24 @@ type Order = (Finder, DiskPlace, Attentions, bool);
 /// The handle on the thread, which exits when this is dropped.
 pub(super) struct PathMonitor {
     orders: Sender<Order>,
-    results: Receiver<Option<Vec<Symptom>>>,
+    results: Results<Option<Vec<Symptom>>>,
     evidence: Evidence,
-    ordered_at: Option<Instant>,
+    next_probe: Instant,
     is_running: bool,
     symptoms: Vec<Symptom>,
 }
 
 impl PathMonitor {
     pub(super) fn start(evidence: Evidence) -> Self {
-        let ((orders, inbox), (outbox, results)) = (channel::<Order>(), channel());
+        let ((orders, inbox), results) = (channel::<Order>(), Results::default());
+        let outbox = results.sender();
         let serve = move || {
             let mut prober = Prober::default();
             let mut exclusion = ExclusionTest::default();
             for (finder, place, attentions, expects_refusal) in inbox {
                 let admitted = exclusion.run(&finder, &place, expects_refusal);
                 let symptoms = prober.run(&finder, &place, attentions);
-                drop(
-                    outbox.send(symptoms.map(|found| found.into_iter().chain(admitted).collect())),
-                );
+                outbox.send(symptoms.map(|found| found.into_iter().chain(admitted).collect()));
             }
         };
         // Without a thread, the first probe becomes overdue.
@@ -53,15 +53,19 @@ impl PathMonitor {
             orders,
             results,
             evidence,
-            ordered_at: None,
+            next_probe: Instant::ZERO,
             is_running: false,
             symptoms: Vec::new(),
         }
     }
 
     /// Orders a probe if one is due, and returns the last faults.
-    pub(super) fn poll(&mut self, now: Instant, order: impl FnOnce() -> Order) -> Vec<Symptom> {
-        if let Ok(symptoms) = self.results.try_recv() {
+    pub(super) fn poll(
+        &mut self,
+        wait: &mut Wait<'_>,
+        order: impl FnOnce() -> Order,
+    ) -> Vec<Symptom> {
+        if let Some(symptoms) = self.results.take_last(wait) {
             self.is_running = false;
             match symptoms {
                 Some(symptoms) => {
@@ -71,12 +75,9 @@ impl PathMonitor {
                 None => self.evidence.expire(),
             }
         }
-        let age = self
-            .ordered_at
-            .map_or(Duration::MAX, |at| now.saturating_since(at));
-        if !self.is_running && age >= PROBE_INTERVAL {
+        if !self.is_running && wait.is_due(&mut self.next_probe, PROBE_INTERVAL) {
             drop(self.orders.send(order()));
-            (self.ordered_at, self.is_running) = (Some(now), true);
+            self.is_running = true;
         }
         self.symptoms.clone()
     }

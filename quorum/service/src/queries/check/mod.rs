@@ -18,6 +18,7 @@ pub(crate) use self_check::Look;
 
 use crate::base::client::Ask;
 use crate::base::peer_query::{Outcome, PeerQueries, Purpose, Query};
+use crate::base::schedule::{Part, Scheduled, Topics, Wait};
 use crate::base::{Context, EventSender, clock};
 use crate::disks::Disks;
 use crate::history::latency::WorstLatencies;
@@ -67,11 +68,6 @@ impl SelfCheck {
             own_result: None,
             report_at: Instant::ZERO,
         }
-    }
-
-    /// Returns whether a result is waiting to be sent.
-    pub(crate) const fn has_result(&self) -> bool {
-        self.own_result.is_some()
     }
 
     /// Starts a self-check at a node's request. One run serves all requests that arrive meanwhile.
@@ -130,22 +126,21 @@ impl SelfCheck {
         look.https_failure = https.failure().map(HttpsFault::into_text);
         self.own_result = Some(look);
     }
+}
+
+impl Part for SelfCheck {
+    type Uses<'a> = (&'a Links, &'a mut Scheduled<PeerQueries>);
 
     /// Sends this node's result to all requesters.
-    pub(crate) fn send_self_check(
-        &mut self,
-        cx: &mut Context,
-        links: &Links,
-        queries: &mut PeerQueries,
-    ) {
+    fn handle(&mut self, cx: &mut Context, (links, queries): Self::Uses<'_>, wait: &mut Wait<'_>) {
         let Some(mut look) = self.own_result.take() else {
             return;
         };
         let views = cx.node.views();
         look.silent = self_check::unreachable_addresses(views, &cx.members(), &links.reachable);
-        if !look.silent.is_empty() && now() < self.report_at {
+        if !look.silent.is_empty() && !wait.has_passed(self.report_at) {
             self.own_result = Some(look);
-            return;
+            return wait.on(Topics::INPUT);
         }
         look.clock_ms = clock().clock.wall_ms;
         let bytes = serde_json::to_vec(&look).unwrap_or_default();

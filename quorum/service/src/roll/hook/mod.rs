@@ -15,6 +15,7 @@ pub mod runner;
 mod worker;
 
 use crate::base::Context;
+use crate::base::schedule::{Part, Results, Topics, Wait};
 use host::Host;
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
@@ -26,7 +27,7 @@ use quorum_core::roll::runner::Work;
 use quorum_core::roll::{Reboot, Stage};
 use std::io;
 use std::path::PathBuf;
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 use worker::{Job, Order, Reply};
 
@@ -42,7 +43,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// never acts on a stage or a lease that the node saw long ago.
 pub(crate) struct RollWorker {
     orders: Sender<Order>,
-    replies: Receiver<Reply>,
+    replies: Results<Reply>,
     /// The stage of the outstanding order, and the pause after its reply.
     outstanding: Option<(Position, Duration)>,
     next_order: Instant,
@@ -51,11 +52,12 @@ pub(crate) struct RollWorker {
 impl RollWorker {
     pub(crate) fn start(program: PathBuf, places: &Places) -> io::Result<Self> {
         let host = Host::new(program, places.clone());
-        let ((orders, inbox), (outbox, replies)) = (channel(), channel());
+        let ((orders, inbox), replies) = (channel(), Results::default());
+        let outbox = replies.sender();
         let thread = std::thread::Builder::new().name("roll".into());
         thread.spawn(move || {
             for order in inbox {
-                let _ended = outbox.send(worker::execute(&host, &order));
+                outbox.send(worker::execute(&host, &order));
             }
         })?;
         Ok(Self {
@@ -65,16 +67,22 @@ impl RollWorker {
             next_order: Instant::ZERO,
         })
     }
+}
+
+impl Part for RollWorker {
+    type Uses<'a> = ();
 
     /// Reports the worker's reply, and gives it the next order when one is due.
-    pub(crate) fn poll(&mut self, cx: &mut Context) {
-        if let Some((at, pause)) = self.outstanding {
-            let Ok(reply) = self.replies.try_recv() else {
-                return;
-            };
-            (self.outstanding, self.next_order) = (None, now() + pause);
+    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
+        wait.on(Topics::DATABASE | Topics::STANDING);
+        if let Some(reply) = self.replies.take_last(wait)
+            && let Some((at, pause)) = self.outstanding.take()
+        {
+            self.next_order = now() + pause;
             report(cx, at, reply);
-        } else if now() >= self.next_order
+        }
+        if self.outstanding.is_none()
+            && wait.has_passed(self.next_order)
             && let Some((at, order)) = current_order(cx)
         {
             let pause = match order {
