@@ -142,6 +142,7 @@ impl Node {
             position,
             views,
             must_leave,
+            situated: None,
         };
         self.plan_at = now.at;
     }

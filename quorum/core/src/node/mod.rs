@@ -225,6 +225,8 @@ struct CachedViews {
     views: Views,
     /// Whether the views ask this incarnation to leave the cluster.
     must_leave: bool,
+    /// The local groups that may need a situation without having failed, once they are known.
+    situated: Option<Vec<String>>,
 }
 
 impl std::hash::Hash for CachedViews {

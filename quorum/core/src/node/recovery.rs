@@ -6,7 +6,7 @@ use crate::level::Level;
 use crate::placement::{self, Prospects};
 use crate::resource::{Setback, Situation};
 use crate::views::{Group, OnFailure, Resource, instance_name};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The least time for a restart after a failed check. With the default check, the group then moves
@@ -19,14 +19,20 @@ pub(super) const START_MULTIPLE: u32 = 3;
 impl Node {
     /// Updates the situations. Call this before the runner's reports are collected.
     pub(super) fn update_situations(&mut self, now: Now) {
-        let views = &self.views.views;
         let is_due = now.at >= self.situations_at + self.full_pass_interval();
-        if !is_due || !views.cluster.has_level(Level::FOUR) {
+        if !is_due || !self.views().cluster.has_level(Level::FOUR) {
             return;
         }
         self.situations_at = now.at;
-        let own = self.name_of(self.me).into_iter();
-        let groups = Vec::from_iter(own.flat_map(|me| views.groups_on(me)).filter(|group| {
+        if self.views.situated.is_none() {
+            self.views.situated = Some(self.groups_with_outside_situation());
+        }
+        let (views, me) = (&self.views.views, self.name_of(self.me));
+        let names = self.views.situated.iter().flatten();
+        let names = BTreeSet::from_iter(names.chain(self.runner.unsteady_groups()));
+        let groups = names.into_iter().filter_map(|name| views.groups.get(name));
+        let own = groups.filter(|group| me.is_some() && group.node() == me);
+        let groups = Vec::from_iter(own.filter(|group| {
             group.back.is_some()
                 || self.runner.is_recovering(now.at, &group.name)
                 || self.failed_instance(now.at, group).is_some()
@@ -40,6 +46,15 @@ impl Node {
             }
         }
         self.runner.set_situations(now.at, situations);
+    }
+
+    /// Returns this node's groups that may need a situation although they have not failed.
+    fn groups_with_outside_situation(&self) -> Vec<String> {
+        let own = self.name_of(self.me).into_iter();
+        own.flat_map(|me| self.views().groups_on(me))
+            .filter(|group| group.back.is_some() || !group.needs_here.is_empty())
+            .map(|group| group.name.clone())
+            .collect()
     }
 
     fn situation(&self, now: Instant, group: &Group, prospects: Prospects) -> Situation {

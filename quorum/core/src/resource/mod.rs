@@ -31,6 +31,7 @@ mod remark;
 mod reports;
 mod restarts;
 mod run;
+mod runs;
 mod situations;
 mod steps;
 mod storage;
@@ -105,7 +106,7 @@ struct Leftover {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Runner {
     named: LocalAssignments,
-    runs: BTreeMap<String, GroupRun>,
+    runs: runs::Runs,
     /// Leftovers of assignments whose code can no longer run. A group does not start here until its
     /// leftovers are gone.
     leftovers: BTreeMap<(String, Position), Leftover>,
@@ -161,7 +162,7 @@ impl Runner {
     pub fn new(surely_ended: Instant, frozen_limit: Duration) -> Self {
         Self {
             named: LocalAssignments::default(),
-            runs: BTreeMap::new(),
+            runs: runs::Runs::default(),
             leftovers: BTreeMap::new(),
             undrained: BTreeMap::new(),
             reserving: BTreeSet::new(),
@@ -488,10 +489,10 @@ impl Runner {
             let named = self.named.groups.get(&run.group);
             named.is_some_and(|named| named.held && named.assignment == run.assignment)
         };
-        let frozen = self.runs.values().filter(|run| !run.ending);
+        let frozen = self.runs.unsteady().filter(|run| !run.ending);
         let frozen = frozen.filter(|run| run.frozen.is_some() && !is_held(run));
         let frozen = frozen.filter_map(|run| Some(run.frozen? + self.frozen_limit));
-        let pauses = self.runs.values().filter_map(GroupRun::next_restart_at);
+        let pauses = self.runs.unsteady().filter_map(GroupRun::next_restart_at);
         let timers = frozen.chain(pauses).chain(self.steps.deadlines());
         timers.chain(self.discovery_deadline).min()
     }
@@ -563,6 +564,7 @@ impl Runner {
         }
         for group in groups {
             self.update_watches(now, group);
+            self.runs.settle(now, group);
         }
     }
 

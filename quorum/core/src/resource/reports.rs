@@ -78,7 +78,7 @@ impl Runner {
     /// [`Self::take_changed_groups`].
     pub(crate) fn take_failed_groups(&mut self) -> Vec<String> {
         let failed = self.dirty.iter().filter(|group| {
-            let run = self.runs.get_mut(*group);
+            let run = self.runs.get_mut(group);
             run.is_some_and(|run| std::mem::take(&mut run.has_new_failure))
         });
         failed.cloned().collect()

@@ -4,7 +4,7 @@ use super::Runner;
 use super::run::{FailureCause, Setback, Situation};
 use crate::Instant;
 use crate::health_check::CheckOutput;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl Runner {
     /// Returns whether the group has failed here lately, and so needs a [`Situation`].
@@ -12,6 +12,11 @@ impl Runner {
         self.runs
             .get(group)
             .is_some_and(|run| run.is_recovering(now))
+    }
+
+    /// Returns all groups that are recovering, and possibly some others.
+    pub(crate) fn unsteady_groups(&self) -> impl Iterator<Item = &String> {
+        self.runs.unsteady().map(|run| &run.group)
     }
 
     /// Returns how far the group is from serving again after a failure.
@@ -22,24 +27,23 @@ impl Runner {
     /// Replaces the situations of all groups, and ends the restarts that are no longer worth
     /// waiting for. This must be called regularly while any group is recovering.
     pub(crate) fn set_situations(&mut self, now: Instant, mut all: BTreeMap<String, Situation>) {
-        let mut changed = Vec::new();
-        for (name, run) in &mut self.runs {
-            let situation = all.remove(name).unwrap_or_default();
-            if run.set_situation(now, situation) {
-                changed.push(name.clone());
+        let names = BTreeSet::from_iter(self.unsteady_groups().chain(all.keys()).cloned());
+        let mut changed = BTreeSet::new();
+        for name in &names {
+            let (run, situation) = (self.runs.get_mut(name), all.remove(name));
+            if run.is_some_and(|run| run.set_situation(now, situation.unwrap_or_default())) {
+                changed.insert(name.clone());
             }
         }
-        let movable = self
-            .runs
-            .values()
-            .filter(|run| run.situation.prospects.can_move);
-        for name in Vec::from_iter(movable.map(|run| run.group.clone())) {
-            if self.end_overdue_restart(now, &name).is_some() {
-                changed.push(name);
-            }
+        for name in names {
+            let run = self.runs.get(&name);
+            let can_move = run.is_some_and(|run| run.situation.prospects.can_move);
+            let has_ended = can_move && self.end_overdue_restart(now, &name).is_some();
+            self.runs.settle(now, &name);
+            changed.extend(has_ended.then_some(name));
         }
         if !changed.is_empty() {
-            self.reconcile_groups(now, &changed.into_iter().collect());
+            self.reconcile_groups(now, &changed);
         }
     }
 

@@ -74,6 +74,14 @@ impl GroupRun {
         self.situation.prospects.missing.is_some() || self.resources.values().any(is_recovering)
     }
 
+    /// Returns whether the run has no timer and needs no situation. Time alone does not end that.
+    pub(in crate::resource) fn is_steady(&self, now: Instant) -> bool {
+        self.frozen.is_none()
+            && self.next_restart_at().is_none()
+            && !self.is_recovering(now)
+            && self.situation == Situation::default()
+    }
+
     /// Replaces the situation, and returns whether it has changed.
     pub(in crate::resource) fn set_situation(&mut self, now: Instant, new: Situation) -> bool {
         if new == self.situation {
