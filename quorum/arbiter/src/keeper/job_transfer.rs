@@ -3,6 +3,7 @@
 //! The descriptors come first, then a length, then the fields. Each field is a tag, a value and a
 //! NUL. Both ends are the same program file, so the format has no version.
 
+use super::keep::Extras;
 use super::keep::{DeadlineAction, KeeperArgs};
 use super::kept::Job;
 use super::message::nanoseconds;
@@ -11,7 +12,7 @@ use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, sendmsg};
 use nix::unistd::{dup2_stderr, dup2_stdout};
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsStr;
 use std::io::{self, IoSlice, IoSliceMut, Read, Write};
 use std::os::fd::{AsRawFd, IntoRawFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
@@ -26,10 +27,11 @@ const DIRECTORY: u8 = b'd';
 const CGROUP: u8 = b'c';
 // Each of these fields stands for the next descriptor.
 const DEADLINE: u8 = b'D';
+const TIMER: u8 = b'T';
 const OUTPUT: u8 = b'O';
 const LOCK: u8 = b'L';
 
-/// Maximum number of descriptors in a job. A monitor sends three.
+/// Maximum number of descriptors in a job. A monitor sends four.
 const DESCRIPTORS_MAX: usize = 8;
 
 /// The lowest descriptor for a lock. Shell scripts reuse lower ones, which would close it.
@@ -51,6 +53,7 @@ pub(super) fn send_job(mut channel: &UnixStream, job: &Job) -> io::Result<()> {
     let mut descriptors = Vec::new();
     for (tag, files) in [
         (DEADLINE, job.deadline.as_slice()),
+        (TIMER, job.timer.as_slice()),
         (OUTPUT, job.output.as_slice()),
         (LOCK, job.locks.as_slice()),
     ] {
@@ -73,11 +76,8 @@ pub(super) fn send_job(mut channel: &UnixStream, job: &Job) -> io::Result<()> {
     channel.write_all(&bytes)
 }
 
-/// Receives a job, and installs its output and locks in this process. Returns the keeper's
-/// arguments and the command's additional environment.
-pub(super) fn receive_job(
-    mut channel: UnixStream,
-) -> io::Result<(KeeperArgs, Vec<(OsString, OsString)>)> {
+/// Receives a job, and installs its output and locks in this process. Returns the rest.
+pub(super) fn receive_job(mut channel: UnixStream) -> io::Result<(KeeperArgs, Extras)> {
     let mut descriptors = receive_descriptors(&channel)?.into_iter();
     let mut next_descriptor = || descriptors.next().ok_or(Errno::EBADF);
     let mut length = [0; 2];
@@ -94,6 +94,7 @@ pub(super) fn receive_job(
         command: Vec::new(),
     };
     let (mut names, mut values) = (Vec::new(), Vec::new());
+    let mut timer = None;
     let fields = bytes.split(|byte| *byte == 0);
     for (tag, value) in fields.filter_map(<[u8]>::split_first) {
         let value = OsStr::from_bytes(value).to_owned();
@@ -108,6 +109,7 @@ pub(super) fn receive_job(
             DIRECTORY => job.directory = Some(value.into()),
             CGROUP => job.cgroup = Some(value.into()),
             DEADLINE => job.deadline = Some(next_descriptor()?.into_raw_fd()),
+            TIMER => timer = Some(next_descriptor()?),
             OUTPUT => {
                 let output = next_descriptor()?;
                 dup2_stdout(&output)?;
@@ -120,7 +122,8 @@ pub(super) fn receive_job(
             _ => return Err(Errno::EINVAL.into()),
         }
     }
-    Ok((job, names.into_iter().zip(values).collect()))
+    let environment = names.into_iter().zip(values).collect();
+    Ok((job, Extras { environment, timer }))
 }
 
 /// Sends descriptors, attached to one byte.

@@ -29,6 +29,7 @@ use super::pre_exec::{
     default_sigchld, die_with_parent, enter_cgroup, spawn_in_cgroup, take_inherited_fd,
     unblock_signals,
 };
+use super::shared_timer;
 use super::terminal::Terminal;
 use crate::host::now;
 use crate::host::realtime::make_thread_preferred;
@@ -44,7 +45,7 @@ use nix::unistd::Pid;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::os::fd::{AsFd, RawFd};
+use std::os::fd::{AsFd, OwnedFd, RawFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -112,15 +113,21 @@ pub struct KeeperArgs {
 /// Fails if the system denies a resource that the keeper needs. The command has not been started in
 /// that case.
 pub fn keep(charge: KeeperArgs) -> io::Result<()> {
-    keep_with_environment(&charge, &[])
+    keep_with(&charge, Extras::default())
 }
 
-/// Like [`keep`], with additional variables for the command.
-pub(super) fn keep_with_environment(
-    charge: &KeeperArgs,
-    environment: &[(OsString, OsString)],
-) -> io::Result<()> {
-    Keeper::new(charge)?.run(charge, environment)
+/// What only a forked keeper gets.
+#[derive(Default)]
+pub(super) struct Extras {
+    /// Additional variables for the command.
+    pub(super) environment: Vec<(OsString, OsString)>,
+    /// The [timer](shared_timer) that follows the shared deadline.
+    pub(super) timer: Option<OwnedFd>,
+}
+
+/// Like [`keep`], for a forked keeper.
+pub(super) fn keep_with(charge: &KeeperArgs, extras: Extras) -> io::Result<()> {
+    Keeper::new(charge, extras.timer)?.run(charge, &extras.environment)
 }
 
 struct Keeper {
@@ -129,6 +136,7 @@ struct Keeper {
     /// Whether the parent program has died, in which case no more requests will arrive.
     is_orphaned: bool,
     timer: TimerFd,
+    shared_timer: Option<OwnedFd>,
     children: SignalFd,
     until: Duration,
     deadline: Option<Deadline>,
@@ -187,7 +195,7 @@ enum ReapOutcome {
 }
 
 impl Keeper {
-    fn new(charge: &KeeperArgs) -> io::Result<Self> {
+    fn new(charge: &KeeperArgs, shared_timer: Option<OwnedFd>) -> io::Result<Self> {
         // Use a distinct process name. If the parent program is killed by name, the keeper then
         // survives and can kill the command.
         nix::sys::prctl::set_name(c"cmd-keeper")?;
@@ -227,6 +235,7 @@ impl Keeper {
             received: Vec::new(),
             is_orphaned: false,
             timer: TimerFd::new(ClockId::CLOCK_BOOTTIME, TimerFlags::TFD_CLOEXEC)?,
+            shared_timer,
             children: SignalFd::with_flags(&child, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)?,
             until: charge.until,
             deadline,
@@ -393,11 +402,22 @@ impl Keeper {
 
     /// Blocks until a child exits, a request arrives or a timer is due.
     fn wait(&self, at: Duration) -> io::Result<()> {
-        let due = TimeSpec::from_duration(self.next_timer_at(at).max(Duration::from_nanos(1)));
-        let flags = TimerSetTimeFlags::TFD_TIMER_ABSTIME;
-        self.timer.set(Expiration::OneShot(due), flags)?;
+        let awaits_only_deadline = self.termination == Termination::NotRequested
+            && matches!(self.freeze_state, FreezeState::Thawed);
+        let timer = match &self.shared_timer {
+            Some(shared) if awaits_only_deadline && shared_timer::is_running(shared) => {
+                self.timer.unset()?;
+                shared.as_fd()
+            }
+            Some(_) | None => {
+                let due = self.next_timer_at(at).max(Duration::from_nanos(1));
+                let due = Expiration::OneShot(TimeSpec::from_duration(due));
+                self.timer.set(due, TimerSetTimeFlags::TFD_TIMER_ABSTIME)?;
+                self.timer.as_fd()
+            }
+        };
         let mut waited_for = vec![
-            PollFd::new(self.timer.as_fd(), PollFlags::POLLIN),
+            PollFd::new(timer, PollFlags::POLLIN),
             PollFd::new(self.children.as_fd(), PollFlags::POLLIN),
         ];
         // A dead program's socket stays readable forever, so stop polling it.

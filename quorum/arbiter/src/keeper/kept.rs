@@ -43,6 +43,8 @@ pub struct Job {
     pub(super) cgroup: Option<Cgroup>,
     pub(super) locks: Vec<OwnedFd>,
     pub(super) deadline: Option<OwnedFd>,
+    /// The timer that follows `deadline`. A keeper that has to be executed does without it.
+    pub(super) timer: Option<OwnedFd>,
     pub(super) output: Option<OwnedFd>,
 }
 
@@ -59,6 +61,7 @@ impl Job {
             cgroup: None,
             locks: Vec::new(),
             deadline: None,
+            timer: None,
             output: None,
         }
     }

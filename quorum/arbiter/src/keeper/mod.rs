@@ -33,6 +33,7 @@ mod kept;
 mod message;
 pub mod pre_exec;
 mod processes;
+pub mod shared_timer;
 mod spawned;
 pub mod task;
 pub(crate) mod template;

@@ -15,7 +15,7 @@
 //! * the monitor never waits for a template that is still loading, which needs the system disk.
 
 use super::job_transfer::{receive_descriptors, receive_job, send_descriptors, send_job};
-use super::keep::keep_with_environment;
+use super::keep::keep_with;
 use super::kept::{Job, keeper_command, new_channel};
 use super::pre_exec::{fork_sibling, pass_descriptors, take_inherited_fd};
 use super::spawned::SpawnedChild;
@@ -86,8 +86,8 @@ pub fn serve(socket: RawFd) -> io::Result<()> {
         let pid = fork_sibling();
         if pid == Some(0) {
             drop(socket);
-            let (arguments, environment) = receive_job(channel.into())?;
-            return keep_with_environment(&arguments, &environment);
+            let (arguments, extras) = receive_job(channel.into())?;
+            return keep_with(&arguments, extras);
         }
         drop(channel);
         let _monitor_is_gone = socket.write_all(&pid.unwrap_or(0).to_be_bytes());

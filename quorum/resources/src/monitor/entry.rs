@@ -15,7 +15,6 @@ use quorum_core::Instant;
 use quorum_core::kinds::TypeFacts;
 use std::ffi::OsString;
 use std::io;
-use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 /// Minimum interval between reports of a group's status text.
@@ -59,7 +58,7 @@ impl Entry {
         start: Start,
         number: u64,
         places: &MonitorLocations,
-        deadline: OwnedFd,
+        share_deadline: impl FnOnce(Job) -> io::Result<Job>,
         on_fate: impl FnMut(CommandUpdate) + Send + 'static,
         on_hook_done: HookCallback,
     ) -> Result<Self, Refusal> {
@@ -96,8 +95,7 @@ impl Entry {
             .with(notify_path.iter().map(|path| (name, path)))
             .begin_in(Some(directory.into()))
             .in_cgroup(cgroup)
-            .holding(vec![lock.into()])
-            .with_shared_deadline(deadline);
+            .holding(vec![lock.into()]);
         let mut entry = Self::new(
             number,
             start.assignment,
@@ -107,7 +105,8 @@ impl Entry {
             on_hook_done,
         )?;
         entry.is_ready = !start.notifies;
-        let kept = SupervisedCommand::start(job, on_fate)
+        let kept = share_deadline(job)
+            .and_then(|job| SupervisedCommand::start(job, on_fate))
             .map_err(|error| refusal_from_io_error(&error))?;
         (entry.kept, entry.capture) = (Some(kept), capture);
         Ok(entry)

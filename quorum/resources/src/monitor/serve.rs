@@ -18,6 +18,7 @@ use quorum_arbiter::host::realtime::make_thread_preferred;
 use quorum_arbiter::internal::{descriptors, memory, oom, periodic, template};
 use quorum_arbiter::keeper::deadline::Deadline;
 use quorum_arbiter::keeper::pre_exec::raise_file_limit;
+use quorum_arbiter::keeper::shared_timer::SharedTimer;
 use quorum_arbiter::keeper::{CommandUpdate, catch_sigterm};
 use quorum_core::Instant;
 use std::collections::BTreeMap;
@@ -84,6 +85,8 @@ pub struct Monitor {
     timer: TimerFd,
     /// The shared deadline of all groups.
     deadline: Deadline,
+    /// The timer for which the keepers wait.
+    keeper_timer: SharedTimer,
     clients: Vec<Connection>,
     groups: BTreeMap<String, Entry>,
     /// The number of entries created so far.
@@ -148,6 +151,7 @@ impl Monitor {
             listener,
             timer: TimerFd::new(ClockId::CLOCK_BOOTTIME, TimerFlags::TFD_CLOEXEC)?,
             deadline: Deadline::new()?,
+            keeper_timer: SharedTimer::new()?,
             clients: Vec::new(),
             groups: BTreeMap::new(),
             count: 0,
@@ -230,6 +234,7 @@ impl Monitor {
     /// no process. The keeper processes read the deadline themselves.
     fn refresh_deadline(&mut self) {
         if let Some(until) = self.deadline.get() {
+            self.keeper_timer.follow(until);
             for entry in self.groups.values_mut() {
                 entry.group.prolong(until);
             }
@@ -249,7 +254,11 @@ impl Monitor {
         let deadlines = self.groups.values().filter_map(Entry::next_deadline);
         let idle = self.idle_since.map(|since| since + IDLE_EXIT_TIMEOUT);
         let end = self.shutdown.map(|shutdown| shutdown.until);
-        let due = deadlines.chain(idle).chain(end).min();
+        let due = deadlines.min().map(|due| {
+            let renewal = self.keeper_timer.next_deadline(now());
+            renewal.map_or(due, |renewal| renewal.min(due))
+        });
+        let due = due.into_iter().chain(idle).chain(end).min();
         let due = due.map(|due| due.max(self.timers_paused_until));
         let due = due.map(|due| due.elapsed_since_zero().max(Duration::from_nanos(1)));
         match due {
@@ -410,10 +419,7 @@ impl Monitor {
             .map_err(|error| refusal_from_io_error(&error))?;
         let name = start.group.clone();
         let on_fate = move |fate| send_event(GroupEvent::Fate(fate));
-        let deadline = self
-            .deadline
-            .share()
-            .map_err(|error| refusal_from_io_error(&error))?;
+        let deadline = |job| self.keeper_timer.share(&self.deadline, job);
         let entry = Entry::start(start, number, &self.places, deadline, on_fate, on_hook_done);
         // A failed start must not look like a resource to the service or the next monitor.
         if matches!(entry, Err(Refusal::System { .. })) && self.places.kill_leftovers(&name) {
@@ -511,8 +517,7 @@ impl Monitor {
 
     /// Starts the resource hooks that are due.
     fn start_due_hooks(&mut self, at: Instant) {
-        let names: Vec<String> = self.groups.keys().cloned().collect();
-        for name in names {
+        for name in self.names_of(|entry| entry.due_hook(at).is_some()) {
             let Some(hook) = self.groups[&name].due_hook(at) else {
                 continue;
             };
@@ -609,14 +614,21 @@ impl Monitor {
     }
 
     fn handle_timers(&mut self, at: Instant) {
-        let names: Vec<String> = self.groups.keys().cloned().collect();
-        for name in names {
+        let may_have_work = |entry: &Entry| {
+            entry.notify_socket.is_some() || entry.next_deadline().is_some_and(|due| at >= due)
+        };
+        for name in self.names_of(may_have_work) {
             let _gone = self.change_group(&name, |entry, places| {
                 entry.read_notifications(at);
                 entry.perform_due_action(at, &name, places);
                 Ok(())
             });
         }
+    }
+
+    fn names_of(&self, is_selected: impl Fn(&Entry) -> bool) -> Vec<String> {
+        let selected = self.groups.iter().filter(|(_, entry)| is_selected(entry));
+        selected.map(|(name, _)| name.clone()).collect()
     }
 
     /// Returns the status of all known groups.

@@ -176,7 +176,8 @@ impl Part for FenceAgents {
         cx.news |= Topics::GAPS.only_if(gaps != self.gaps);
         self.gaps = gaps;
         let mut nodes = cx.node.views().nodes.values();
-        let is_used = nodes.any(|node| !node.power.methods.is_empty() || node.power.request.is_some());
+        let is_used =
+            nodes.any(|node| !node.power.methods.is_empty() || node.power.request.is_some());
         // The node checks devices and fences peers on its own, and has no output for the results.
         let awaits_node = is_used || !self.gaps.is_empty();
         wait.on(Topics::DATABASE | Topics::SECRETS | Topics::INPUT.only_if(awaits_node));
