@@ -6,6 +6,8 @@
 //!   (many times a second)              (when their last known deadline expires)
 //! ```
 //!
+//! The keepers of a monitor wait for [one timer](super::shared_timer), which the monitor postpones.
+//!
 //! The value is stored twice, the second time with all bits inverted, so a reader can detect a torn
 //! read and retry.
 

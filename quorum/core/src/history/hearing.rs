@@ -89,7 +89,7 @@ pub(super) struct Hearing {
     /// The ended incarnations that were announced with those losses.
     ended: Ended,
     /// Whether `owner` or `expired` has changed since the last observation.
-    has_news: bool,
+    has_changed: bool,
 }
 
 impl Hearing {
@@ -108,7 +108,7 @@ impl Hearing {
             last_owner: None,
             announced: None,
             ended: Ended::new(),
-            has_news: false,
+            has_changed: false,
         }
     }
 
@@ -145,17 +145,17 @@ impl Hearing {
     }
 
     pub(super) fn set_owner(&mut self, owner: Option<NodeNumber>) {
-        self.has_news |= self.owner != owner;
+        self.has_changed |= self.owner != owner;
         self.owner = owner;
     }
 
     pub(super) fn set_expired_leases(&mut self, nodes: BTreeSet<NodeNumber>) {
-        self.has_news |= self.expired != nodes;
+        self.has_changed |= self.expired != nodes;
         self.expired = nodes;
     }
 
-    pub(super) const fn has_news(&self) -> bool {
-        self.has_news
+    pub(super) const fn has_changed(&self) -> bool {
+        self.has_changed
     }
 
     /// Returns the first moments at which the last stall and the last lag are no longer recent.
@@ -179,7 +179,7 @@ impl Hearing {
 
     /// Returns the scene with the peers that the owner reaches, where those are known.
     pub(super) fn observe<'a>(&mut self, scene: &Scene<'a>) -> Scene<'a> {
-        self.has_news = false;
+        self.has_changed = false;
         self.advance(scene.now());
         self.follow_lag(scene);
         let mut scene = scene.clone();

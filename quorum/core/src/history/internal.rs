@@ -46,7 +46,7 @@ pub fn follow(tracker: &mut Tracker, node: &Node, at: Instant) {
 /// Returns whether [`follow`] has found something that the tracker must observe, such as a stall.
 #[must_use]
 pub fn needs_observation(tracker: &Tracker) -> bool {
-    tracker.has_news()
+    tracker.has_changed()
 }
 
 /// Sets the nodes whose lease has expired. Only an owner knows them.

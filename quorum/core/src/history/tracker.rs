@@ -229,9 +229,9 @@ impl Tracker {
     }
 
     /// Returns whether something that no scene shows has changed since the last observation.
-    pub(super) fn has_news(&self) -> bool {
+    pub(super) fn has_changed(&self) -> bool {
         let (hearing, observed) = (&self.onset.hearing, self.conditions.as_ref());
-        hearing.has_news() || observed.is_none_or(|one| one.attention != hearing.attention())
+        hearing.has_changed() || observed.is_none_or(|one| one.attention != hearing.attention())
     }
 
     /// Like [`Self::observe`], and returns the scene with the owner's view of the peers.

@@ -171,11 +171,11 @@ fn run(caller: &Arc<Caller>, name: DiskName, probe: &Mutex<Probe>, woken: &Recei
             .as_ref()
             .map_or(PAUSE_AFTER_FAILURE, |_| PAUSE_AFTER_SUCCESS);
         let mut probe = lock(probe);
-        let mut has_news = !has_answered || answer.is_err();
+        let mut has_changed = !has_answered || answer.is_err();
         if let Ok(Some(done)) = &answer {
             let reply: ProbeReply = serde_json::from_slice(&done.data).unwrap_or_default();
             probe.build = Some(reply.build.checked());
-            has_news |= probe.is_stopping != reply.is_stopping;
+            has_changed |= probe.is_stopping != reply.is_stopping;
             probe.is_stopping = reply.is_stopping;
         }
         let failed = probe.result.take().and_then(Result::err);
@@ -184,7 +184,7 @@ fn run(caller: &Arc<Caller>, name: DiskName, probe: &Mutex<Probe>, woken: &Recei
         probe.result = Some(answer.map(drop).map_err(|why| (since, failure_reason(why))));
         let is_relaxed = probe.is_relaxed && is_settled;
         drop(probe);
-        if has_news {
+        if has_changed {
             caller.wake_observer();
         }
         if is_relaxed {

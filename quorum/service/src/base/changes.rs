@@ -49,7 +49,7 @@ pub(crate) struct Changes {
     /// This node's own changes that are not complete, by ticket.
     proposals: BTreeMap<u64, Completion>,
     prepared: Vec<PreparedChange>,
-    has_news: bool,
+    has_changed: bool,
 }
 
 impl Changes {
@@ -65,7 +65,7 @@ impl Changes {
     pub(crate) fn on_reply(&mut self, ticket: u64, answer: Answer) {
         if let Some(completion) = self.proposals.get_mut(&ticket) {
             completion.on_answer(answer);
-            self.has_news = true;
+            self.has_changed = true;
         }
     }
 
@@ -77,7 +77,7 @@ impl Changes {
         goal: Option<Goal>,
         remarks: Vec<String>,
     ) {
-        self.has_news = true;
+        self.has_changed = true;
         self.prepared.push(PreparedChange {
             ask,
             verb,
@@ -87,8 +87,8 @@ impl Changes {
     }
 
     /// Returns whether a change has been added or answered since the last call.
-    pub(crate) fn take_news(&mut self) -> bool {
-        std::mem::take(&mut self.has_news)
+    pub(crate) fn take_changed(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed)
     }
 
     pub(crate) fn take_prepared(&mut self) -> Vec<PreparedChange> {
@@ -107,7 +107,7 @@ impl Context {
         self.changes
             .proposals
             .insert(ticket, Completion::new(Until::Answered, None));
-        self.changes.has_news = true;
+        self.changes.has_changed = true;
         ticket
     }
 }
@@ -130,7 +130,7 @@ impl Part for Proposals {
             }
             waits
         });
-        cx.news |= Topics::CHANGES.only_if(cx.changes.proposals.len() < count);
+        cx.changed |= Topics::CHANGES.only_if(cx.changes.proposals.len() < count);
         wait.on(Topics::CHANGES | Topics::STANDING);
     }
 }

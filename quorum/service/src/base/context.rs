@@ -26,7 +26,7 @@ pub(crate) struct Context {
     /// Worker threads send their results to the node's thread through clones of this sender.
     pub(crate) inbox_tx: EventSender,
     /// The changes of which the parts have yet to learn.
-    pub(crate) news: Topics,
+    pub(crate) changed: Topics,
     /// When this node's right to act last expired.
     pub(crate) lease_lapsed_at: Instant,
     pub(crate) records: Records,

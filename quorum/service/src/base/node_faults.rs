@@ -61,8 +61,8 @@ pub(crate) struct NodeFaults {
     initiators: Initiators,
     /// Whether this node's report is out of date.
     has_changed: bool,
-    /// Whether a report has arrived or a peer has reconnected since [`Self::take_news`].
-    has_news: bool,
+    /// Whether a report has arrived or a peer has reconnected since [`Self::take_changed`].
+    is_unannounced: bool,
     reports: BTreeMap<NodeNumber, Report>,
     /// The peers that have been sent this node's current report.
     informed: BTreeSet<NodeNumber>,
@@ -85,17 +85,17 @@ impl NodeFaults {
 
     const fn note_change(&mut self, has_changed: bool) {
         self.has_changed |= has_changed;
-        self.has_news |= has_changed;
+        self.is_unannounced |= has_changed;
     }
 
     pub(crate) fn on_reconnected(&mut self, peer: NodeNumber) {
         self.informed.remove(&peer);
-        self.has_news = true;
+        self.is_unannounced = true;
     }
 
     /// Returns whether a report has changed, or has to be updated or sent.
-    pub(crate) fn take_news(&mut self) -> bool {
-        std::mem::take(&mut self.has_news)
+    pub(crate) fn take_changed(&mut self) -> bool {
+        std::mem::take(&mut self.is_unannounced)
     }
 }
 
@@ -178,7 +178,7 @@ pub(crate) fn on_report(cx: &mut Context, from: NodeNumber, mut report: Report) 
         cx.journal.log_event(begun.wording().event(&node));
     }
     cx.node_faults.reports.insert(from, report);
-    cx.node_faults.has_news = true;
+    cx.node_faults.is_unannounced = true;
 }
 
 /// Publishes this node's host ID, and returns the name of a lower-numbered node that has it too.

@@ -152,7 +152,7 @@ impl Disks {
             });
             let output = DiskOutput::from(output?);
             let is_routine = matches!(output, DiskOutput::Node(_) | DiskOutput::Log(..));
-            cx.news |= Topics::DISKS.only_if(!is_routine);
+            cx.changed |= Topics::DISKS.only_if(!is_routine);
             match output {
                 DiskOutput::Node(output) => return Some(output),
                 // The cluster is being destroyed, so this node no longer contends for disks or
@@ -234,7 +234,7 @@ impl Disks {
         ownership: Option<Ownership>,
     ) {
         let is_routine = matches!(news, SlotEvent::Log(_, LogUpdate::Durable(_)));
-        cx.news |= Topics::DISKS.only_if(!is_routine);
+        cx.changed |= Topics::DISKS.only_if(!is_routine);
         self.note_obstacle(cx, slot, &news);
         if let Some(one) = self.slots.get_mut(&slot) {
             if let SlotEvent::Log(_, LogUpdate::Opened { incarnation, .. }) = &news {

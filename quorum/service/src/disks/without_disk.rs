@@ -197,7 +197,7 @@ impl Disks {
 
     /// Handles the result of a probe of the quorum disk.
     pub(crate) fn on_quorum_disk_probe(&mut self, cx: &mut Context, asked: Instant, answers: bool) {
-        cx.news |= Topics::DISKS;
+        cx.changed |= Topics::DISKS;
         if answers {
             return self.on_quorum_disk_return(cx);
         }

@@ -233,7 +233,7 @@ impl Part for Follower {
 
     fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
         let has_changed = self.advance(cx);
-        cx.news |= Topics::INPUT.only_if(has_changed);
+        cx.changed |= Topics::INPUT.only_if(has_changed);
         // The tracker follows the node's runner and replica.
         wait.on(Topics::INPUT.only_if(!self.tracker.is_empty()));
         wait.until(self.tracker.timers());

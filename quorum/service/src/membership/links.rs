@@ -154,7 +154,7 @@ impl Links {
             // A peer that has restarted may have met the clone first, but an owner's lease decides.
             self.is_reported_as_twin |=
                 own == Some(clone) && cx.node.lease().runs_until == Instant::ZERO;
-            cx.news |= Topics::PEERS.only_if(self.is_reported_as_twin);
+            cx.changed |= Topics::PEERS.only_if(self.is_reported_as_twin);
             return;
         }
         let (packet, level) = match Packet::from_bytes(&beat.bytes) {
@@ -176,11 +176,11 @@ impl Links {
             // never closed and would lose messages for a long time.
             SenderKind::Restarted => cx.records.redial(beat.from),
             SenderKind::Ignored => {
-                cx.news |= Topics::PEERS;
+                cx.changed |= Topics::PEERS;
                 return self.notify_clone(cx, beat.from, incarnation, level);
             }
             SenderKind::Cloned(here, there) => {
-                cx.news |= Topics::PEERS;
+                cx.changed |= Topics::PEERS;
                 let name = cx.name_of(beat.from);
                 cx.journal
                     .log_event(event_text::cloned_node_event(&name, here, there));

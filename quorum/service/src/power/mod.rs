@@ -173,7 +173,7 @@ impl Part for FenceAgents {
     fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
         self.watch_secrets(cx);
         let gaps = Vec::from_iter(status::gaps(cx));
-        cx.news |= Topics::GAPS.only_if(gaps != self.gaps);
+        cx.changed |= Topics::GAPS.only_if(gaps != self.gaps);
         self.gaps = gaps;
         let mut nodes = cx.node.views().nodes.values();
         let is_used =

@@ -33,7 +33,7 @@ impl Part for HostRules {
 
     /// Starts a check if one is due, and reports the result of the previous one.
     fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
-        self.is_idle &= !wait.has_news(Topics::DATABASE);
+        self.is_idle &= !wait.has_changed(Topics::DATABASE);
         let mut found = self.thread.take_result();
         if !self.is_idle && !self.thread.is_running() && wait.is_due(&mut self.next_check, INTERVAL)
         {

@@ -39,7 +39,7 @@ impl Part for OverdueProbes {
         drop(before);
         let overdue = cx.probes.poll(now());
         let gaps = unchecked_gaps(&overdue);
-        cx.news |= Topics::GAPS.only_if(gaps != self.gaps);
+        cx.changed |= Topics::GAPS.only_if(gaps != self.gaps);
         self.gaps = gaps;
         let fault = |ProbeInstance { probe, target }| NodeFault::Overdue(Fault { probe, target });
         cx.node_faults

@@ -114,7 +114,7 @@ impl PendingChange {
             || self.completion.needs_poll()
             || self.completion.is_applied_everywhere()
             || self.completion.timers().any(|time| time <= at)
-            || wait.has_news(Topics::DATABASE | Topics::STANDING)
+            || wait.has_changed(Topics::DATABASE | Topics::STANDING)
     }
 
     /// Returns the changes that may complete the request.

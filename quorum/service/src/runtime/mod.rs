@@ -192,7 +192,8 @@ impl Service {
     /// Returns the earliest deadline. There always is one, because of the heartbeats.
     fn next_deadline(&mut self) -> Option<Instant> {
         let deadlines = [
-            self.timers.next_deadline(std::mem::take(&mut self.cx.news)),
+            self.timers
+                .next_deadline(std::mem::take(&mut self.cx.changed)),
             self.cx.node.next_deadline(),
             self.node_watch.next_deadline(),
         ];
@@ -211,7 +212,7 @@ impl Service {
         if self.cx.node.next_deadline().is_some_and(|due| now() >= due) {
             self.cx.node.tick(clock());
         }
-        self.cx.news |= Topics::INPUT;
+        self.cx.changed |= Topics::INPUT;
         self.follow_node();
         if self.run_parts(now()) {
             self.follow_node();

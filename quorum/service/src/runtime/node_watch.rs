@@ -72,12 +72,12 @@ impl NodeWatch {
         });
         let reports = node.reports().iter();
         let reports = reports.map(|(node, report)| (*node, report.life, report.number));
-        cx.news |= Topics::RENEWAL.only_if(replace(&mut self.lease, lease))
+        cx.changed |= Topics::RENEWAL.only_if(replace(&mut self.lease, lease))
             | Topics::STANDING.only_if(replace(&mut self.standing, standing))
             | Topics::PEERS.only_if(replace_all(&mut self.peers, peers))
             | Topics::REPORTS.only_if(replace_all(&mut self.reports, reports))
-            | Topics::FAULTS.only_if(cx.node_faults.take_news())
-            | Topics::CHANGES.only_if(cx.changes.take_news());
+            | Topics::FAULTS.only_if(cx.node_faults.take_changed())
+            | Topics::CHANGES.only_if(cx.changes.take_changed());
     }
 
     /// Returns when the lease expires, which changes the node's standing without any input.

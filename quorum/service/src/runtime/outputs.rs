@@ -14,7 +14,7 @@ impl Service {
     pub(super) fn execute_outputs(&mut self) {
         let mut datagrams = Vec::new();
         while let Some(output) = self.next_output() {
-            self.cx.news |= Topics::INPUT;
+            self.cx.changed |= Topics::INPUT;
             match output.into() {
                 NodeOutput::Datagram(to, datagram) => {
                     datagrams.push(Outgoing {
@@ -83,7 +83,7 @@ impl Service {
                 return Some(output);
             }
             let mut next = Some(self.cx.node.poll_step()?);
-            self.cx.news |= Topics::INPUT;
+            self.cx.changed |= Topics::INPUT;
             while let Some(output) = next {
                 self.history.on_step_output(&self.cx, &output);
                 self.resources

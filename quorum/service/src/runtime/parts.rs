@@ -15,7 +15,7 @@ impl Service {
     pub(super) fn run_parts(&mut self, at: Instant) -> bool {
         if self
             .timers
-            .next_due(std::mem::take(&mut self.cx.news))
+            .next_due(std::mem::take(&mut self.cx.changed))
             .is_none_or(|due| at < due)
         {
             return false;

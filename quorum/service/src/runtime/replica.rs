@@ -73,7 +73,7 @@ impl Service {
         if !stored.writer.catch_up(replica.database()) {
             self.stored.wake();
         }
-        self.cx.news |= Topics::POSITION | Topics::DATABASE.only_if(concerns_parts);
+        self.cx.changed |= Topics::POSITION | Topics::DATABASE.only_if(concerns_parts);
         if concerns_cluster {
             self.apply_cluster_changes(before);
         }

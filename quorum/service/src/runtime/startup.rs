@@ -258,7 +258,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             node,
             journal,
             inbox_tx,
-            news: Topics::NONE,
+            changed: Topics::NONE,
             lease_lapsed_at: Instant::ZERO,
             records,
             unsent: UnsentMessages::default(),

@@ -149,7 +149,7 @@ impl Secrets {
                 self.writing.remove(&id);
                 self.errors.remove(id.name());
                 cx.secrets.insert(id, value);
-                cx.news |= Topics::SECRETS;
+                cx.changed |= Topics::SECRETS;
             }
             StoreEvent::Failed(id, why) => {
                 self.writing.remove(&id);
@@ -243,7 +243,7 @@ impl Part for Secrets {
         }
         self.advance_proposals(cx, wait);
         let unfit = holdings::unfit_groups(cx);
-        cx.news |= Topics::FITNESS.only_if(unfit != cx.secrets.unfit);
+        cx.changed |= Topics::FITNESS.only_if(unfit != cx.secrets.unfit);
         cx.secrets.unfit = unfit;
         wait.until(cx.secrets.exchange.timers());
         wait.on(Topics::CLUSTER);

@@ -22,7 +22,7 @@ struct Row {
     waits: Conditions,
     ran_at: Instant,
     has_work: bool,
-    news: Topics,
+    changed: Topics,
 }
 
 impl Row {
@@ -56,39 +56,39 @@ impl TimerTable {
             waits: Conditions::default(),
             ran_at: Instant::ZERO,
             has_work: true,
-            news: Topics::NONE,
+            changed: Topics::NONE,
         });
         Scheduled { part, flag }
     }
 
-    /// Gives work to the parts that were woken, and to those that wait for one of `news`.
-    fn collect(&mut self, news: Topics) {
-        if news == Topics::NONE && self.woken.load(Ordering::Relaxed) == 0 {
+    /// Gives work to the parts that were woken, and to those that wait for a topic in `changed`.
+    fn collect(&mut self, changed: Topics) {
+        if changed == Topics::NONE && self.woken.load(Ordering::Relaxed) == 0 {
             return;
         }
         let woken = self.woken.swap(0, Ordering::AcqRel);
         for (index, row) in self.rows.iter_mut().enumerate() {
-            row.news |= row.waits.topics.common_with(news);
-            row.has_work |= woken & (1 << index) != 0 || row.news != Topics::NONE;
+            row.changed |= row.waits.topics.common_with(changed);
+            row.has_work |= woken & (1 << index) != 0 || row.changed != Topics::NONE;
         }
     }
 
-    /// Returns when the thread must wake, given that `news` have changed. That may be in the past.
-    pub(crate) fn next_deadline(&mut self, news: Topics) -> Option<Instant> {
-        self.earliest(news, |waits| waits.deadline)
+    /// Returns when the thread must wake, given the topics that have `changed`. That may be in the past.
+    pub(crate) fn next_deadline(&mut self, changed: Topics) -> Option<Instant> {
+        self.earliest(changed, |waits| waits.deadline)
     }
 
     /// Like [`Self::next_deadline`], but returns from when a part may run if the thread is awake.
-    pub(crate) fn next_due(&mut self, news: Topics) -> Option<Instant> {
-        self.earliest(news, |waits| waits.due)
+    pub(crate) fn next_due(&mut self, changed: Topics) -> Option<Instant> {
+        self.earliest(changed, |waits| waits.due)
     }
 
     fn earliest(
         &mut self,
-        news: Topics,
+        changed: Topics,
         timer: impl Fn(&Conditions) -> Option<Instant>,
     ) -> Option<Instant> {
-        self.collect(news);
+        self.collect(changed);
         let rows = self.rows.iter();
         let times = rows.flat_map(|row| row.resumes_at().into_iter().chain(timer(&row.waits)));
         times.min()
@@ -102,7 +102,7 @@ impl TimerTable {
         part: &mut Scheduled<P>,
         uses: P::Uses<'_>,
     ) {
-        self.collect(std::mem::take(&mut cx.news));
+        self.collect(std::mem::take(&mut cx.changed));
         self.run_with(at, part, |part, wait| part.handle(cx, uses, wait));
     }
 
@@ -119,7 +119,7 @@ impl TimerTable {
         }
         let mut wait = Wait {
             began: at,
-            news: std::mem::take(&mut row.news),
+            changed: std::mem::take(&mut row.changed),
             waker: &row.waker,
             next: Conditions::default(),
         };

@@ -24,15 +24,15 @@ pub(super) struct Conditions {
 /// Collects the conditions during one run of a part.
 pub(crate) struct Wait<'a> {
     pub(super) began: Instant,
-    pub(super) news: Topics,
+    pub(super) changed: Topics,
     pub(super) waker: &'a Waker,
     pub(super) next: Conditions,
 }
 
 impl Wait<'_> {
     /// Returns whether one of `topics` has changed since the last run, which had waited for it.
-    pub(crate) fn has_news(&self, topics: Topics) -> bool {
-        self.news.common_with(topics) != Topics::NONE
+    pub(crate) fn has_changed(&self, topics: Topics) -> bool {
+        self.changed.common_with(topics) != Topics::NONE
     }
 
     /// Runs the part again when one of `topics` changes.

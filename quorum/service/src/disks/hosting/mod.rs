@@ -305,7 +305,7 @@ impl Part for Hosting {
         );
         wait.on(Topics::CLUSTER | Topics::CHANGES | Topics::DISKS);
         wait.at_most_every(RUN_INTERVAL_MIN);
-        cx.news |= Topics::HOSTS;
+        cx.changed |= Topics::HOSTS;
     }
 }
 

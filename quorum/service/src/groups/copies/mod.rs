@@ -390,7 +390,7 @@ impl Part for Replication {
         let unfit = self.unfit_groups(cx, at);
         if unfit != cx.unfit_for_copies {
             cx.unfit_for_copies = unfit;
-            cx.news |= Topics::FITNESS;
+            cx.changed |= Topics::FITNESS;
         }
         self.exchange_reports(cx, at, wait);
         self.resume_changes(cx, wait);

@@ -279,7 +279,7 @@ impl Part for DataDisks {
         let is_in_use = !self.runs.is_empty() || !self.releasing.is_empty();
         wait.on(Topics::INPUT.only_if(is_in_use));
         wait.until(self.releasing.values().copied());
-        cx.news |= Topics::INPUT.only_if(has_changed);
+        cx.changed |= Topics::INPUT.only_if(has_changed);
     }
 }
 

@@ -215,7 +215,7 @@ impl Part for Guests {
 
     /// Publishes the groups that this node cannot run because of its secrets or copies.
     fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
-        if wait.has_news(Topics::FITNESS) {
+        if wait.has_changed(Topics::FITNESS) {
             self.report_unfit(cx, self.unfit.clone());
         }
         wait.on(Topics::FITNESS);

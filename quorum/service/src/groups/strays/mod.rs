@@ -151,7 +151,7 @@ impl Part for Strays {
             .set(Reporter::Strays, faults.map(NodeFault::Stray));
         self.delegations.poll(cx, wait);
         let gaps = Vec::from_iter(self.find_gaps());
-        cx.news |= Topics::GAPS.only_if(gaps != self.gaps);
+        cx.changed |= Topics::GAPS.only_if(gaps != self.gaps);
         self.gaps = gaps;
         wait.until(self.prober.timers());
         wait.on(Topics::DATABASE | Topics::STANDING | Topics::REPORTS);

@@ -64,18 +64,18 @@ fn a_periodic_check_shares_a_wake_up_but_does_not_depend_on_one() {
 }
 
 #[test]
-fn only_the_awaited_topics_are_news() {
+fn only_the_awaited_topics_give_work() {
     let (mut table, mut part, _inbox) = table(|wait| wait.on(Topics::PEERS | Topics::HOSTS));
     assert_eq!(table.next_deadline(Topics::DATABASE), None);
     assert_eq!(table.next_deadline(Topics::CLUSTER), Some(at(1000)));
     assert!(table.run_with(at(1000), &mut part, |_, wait| {
-        assert!(wait.has_news(Topics::PEERS));
-        assert!(!wait.has_news(Topics::DATABASE | Topics::HOSTS));
+        assert!(wait.has_changed(Topics::PEERS));
+        assert!(!wait.has_changed(Topics::DATABASE | Topics::HOSTS));
     }));
 }
 
 #[test]
-fn a_pause_delays_news_but_no_deadline() {
+fn a_pause_delays_changes_but_no_deadline() {
     for (deadline, expected) in [(5000, 1250), (1100, 1100)] {
         let (mut table, mut part, _inbox) = table(|wait| {
             wait.on(Topics::PEERS);
