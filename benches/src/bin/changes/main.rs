@@ -15,7 +15,7 @@
 //! another `qctl`, such as the last release.
 //!
 //! `--dir DIR` selects the file system that both clusters use, by default that of `/var/tmp`.
-//! `--parts` measures only the load of 16 clients, and prints each thread's CPU time per change. On
+//! `--parts` prints each thread's CPU time per change, for one client and for 16 clients. On
 //! a busy machine, run the binary under `chrt -f 1`, or the figures only show the scheduler's tick.
 
 mod client;
@@ -114,7 +114,9 @@ fn measure(arguments: &Arguments) -> io::Result<()> {
         return compare([("other", &other), ("this", &cluster)], arguments.rounds);
     }
     if arguments.parts {
-        return measure_cpu_usage(&cluster, arguments.rounds);
+        let [one, many, _] = LOADS;
+        measure_cpu_usage(&cluster, one, arguments.rounds)?;
+        return measure_cpu_usage(&cluster, many, arguments.rounds);
     }
     compare_with_etcd(&cluster, arguments)
 }
@@ -183,9 +185,8 @@ fn compare(clusters: [(&str, &Cluster); 2], rounds: usize) -> io::Result<()> {
     Ok(())
 }
 
-/// Measures the CPU time per change while both processors are busy.
-fn measure_cpu_usage(cluster: &Cluster, rounds: usize) -> io::Result<()> {
-    let [_, load, _] = LOADS;
+/// Measures each thread's CPU time per change.
+fn measure_cpu_usage(cluster: &Cluster, load: Load, rounds: usize) -> io::Result<()> {
     let (mut series, mut parts) = (Series::default(), UsageByThread::default());
     for _ in 0..rounds {
         let before = cluster.cpu_usage();
