@@ -281,6 +281,8 @@ impl PendingRequests {
     pub(crate) fn on_reply(&mut self, ticket: u64, answer: Answer) {
         if let Some(waiting) = self.waiting.get_mut(&ticket) {
             waiting.completion.on_answer(answer);
+            // The reply ends the stage, so the next run polls the request.
+            waiting.stage = None;
         } else if let Some(of_barrier) = self.barriers.reply_slot(ticket) {
             *of_barrier = Some(answer);
         }

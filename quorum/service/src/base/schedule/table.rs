@@ -56,7 +56,7 @@ impl TimerTable {
             waits: Conditions::default(),
             ran_at: Instant::ZERO,
             has_work: true,
-            changed: Topics::NONE,
+            changed: Topics::ALL,
         });
         Scheduled { part, flag }
     }

@@ -8,6 +8,7 @@ pub(crate) struct Topics(u16);
 
 impl Topics {
     pub(crate) const NONE: Self = Self(0);
+    pub(super) const ALL: Self = Self(u16::MAX);
     /// Any input to the node, including its own timers. This is for work in progress that depends on
     /// the node's whole state, such as the goal of a request.
     pub(crate) const INPUT: Self = Self(1);

@@ -31,6 +31,7 @@ pub(crate) struct Wait<'a> {
 
 impl Wait<'_> {
     /// Returns whether one of `topics` has changed since the last run, which had waited for it.
+    /// In the first run, everything has.
     pub(crate) fn has_changed(&self, topics: Topics) -> bool {
         self.changed.common_with(topics) != Topics::NONE
     }

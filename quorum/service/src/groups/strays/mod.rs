@@ -133,7 +133,8 @@ impl Part for Strays {
         let has_lease = cx.node.lease().acts(at);
         if let Some(last) = std::mem::replace(&mut self.leased_at, has_lease.then_some(at)) {
             let lapse = Some(cx.lease_lapsed_at).filter(|lapse| *lapse > last);
-            self.prober.on_lease_held(lapse.unwrap_or(at));
+            let held_until = at.min(cx.node.lease().acts_until);
+            self.prober.on_lease_held(lapse.unwrap_or(held_until));
         }
         let is_in_use = |work: &str| {
             self.inventory

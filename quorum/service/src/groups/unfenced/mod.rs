@@ -235,7 +235,7 @@ impl Part for StorageGuard {
     fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
         let has_changed = self.advance(cx);
         cx.changed |= Topics::INPUT.only_if(has_changed);
-        if !self.entries.is_empty() {
+        if !self.entries.is_empty() || !self.ungated_neighbours.is_empty() {
             // What an entry may do follows the node's runner, lease and steps.
             wait.on(Topics::INPUT);
             let drains = self

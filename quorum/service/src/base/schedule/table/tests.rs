@@ -75,6 +75,11 @@ fn only_the_awaited_topics_give_work() {
 }
 
 #[test]
+fn the_first_run_misses_no_earlier_change() {
+    table(|wait| assert!(wait.has_changed(Topics::FITNESS)));
+}
+
+#[test]
 fn a_pause_delays_changes_but_no_deadline() {
     for (deadline, expected) in [(5000, 1250), (1100, 1100)] {
         let (mut table, mut part, _inbox) = table(|wait| {
