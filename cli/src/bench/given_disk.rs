@@ -20,6 +20,7 @@ use qctl_toolkit::disk::session::Session;
 use qlog::Storage;
 use quorum::lun::Lun;
 use quorum::service::node::Seat;
+use quorum_arbiter::internal::partition_tool;
 use quorum_core::arbitration::{KeyParts, log_name_with_id};
 use quorum_core::database::limits::{LARGE_DISK_BYTES, LARGE_LOG_BYTES, STANDARD_LOG_BYTES};
 use quorum_core::ids::ClusterTag;
@@ -238,9 +239,11 @@ fn write_zeros(name: &str, context: &mut Context) -> Result<(), Box<dyn Error>> 
         }
     }
     storage.flush()?;
-    if name.starts_with("/dev/") {
+    if name.starts_with("/dev/")
+        && let Some(tool) = partition_tool::for_disk(name.as_ref())
+    {
         // Creating the cluster has announced its partitions to the kernel.
-        let _best_effort = Command::new("partx").args(["--delete", name]).output();
+        let _best_effort = Command::new(tool).args(["-d", name]).output();
     }
     Ok(())
 }

@@ -4,7 +4,7 @@
 //! Uses only sysfs, so the device is not opened and there are no side effects.
 
 use super::sysfs::{self, Roots};
-use super::users;
+use super::{partitions, users};
 use crate::disk::Usage;
 use std::path::Path;
 
@@ -36,7 +36,7 @@ pub fn block_device(path: &Path, roots: &Roots) -> Option<BlockDevice> {
     if !dir.exists() {
         return None;
     }
-    let disk = users::disk_of_partition(&name, roots);
+    let disk = partitions::disk_of_partition(&name, roots);
     let device_dir = roots.block(disk.as_deref().unwrap_or(&name)).join("device");
     let attribute = |attribute: &str| sysfs::read_text(&device_dir.join(attribute));
     Some(BlockDevice {

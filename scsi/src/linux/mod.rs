@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `open` | opens a node as a [`crate::disk::Disk`] and selects the backend | |
 //! | `resolve`, `identity`, `users`, `block`, `list` | disks and their users, from sysfs | |
+//! | `partitions` | a disk's partitions, whether the kernel or `kpartx` has made them | |
 //! | `scsi_paths` | the paths for SG_IO, and those that join a multipath map later | |
 //! | `confirm`, `disturbances` | whether the kernel's cached identity is still the device's | |
 //! | `map` | finds a multipath map again under another number | |
@@ -32,6 +33,7 @@ mod list;
 mod map;
 mod nvme;
 mod open;
+pub(crate) mod partitions;
 #[cfg(feature = "initiator")]
 pub(crate) mod path_states;
 mod privileges;

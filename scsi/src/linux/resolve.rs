@@ -15,6 +15,7 @@
 //! | character, subsystem `scsi_generic` or `bsg` | its SCSI device |
 //! | anything else | not a disk, or one without reservations |
 
+use super::partitions;
 use super::sysfs::{self, Roots};
 use crate::disk::OpenError;
 use std::io;
@@ -312,9 +313,8 @@ fn classify_mapped(
         });
     }
     let below = underlying_disks(dir, roots);
-    // kpartx gives UUIDs of this form to the partitions of a multipath map. The only slave device
-    // of such a partition is the map.
-    if uuid.starts_with("part") && uuid.contains("-mpath-") {
+    // The only slave device of a multipath map's partition is the map.
+    if partitions::is_mapping(kernel_name, roots) && uuid.contains("-mpath-") {
         return Err(OpenError::Partition {
             name: name.to_owned(),
             disk: below.into_iter().next().unwrap_or_default(),

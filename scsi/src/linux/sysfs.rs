@@ -105,11 +105,3 @@ pub(super) fn list_dir(path: &Path) -> Vec<String> {
     names.sort();
     names
 }
-
-/// Returns the partition names in a block device's sysfs directory.
-pub(super) fn partitions(block: &Path) -> Vec<String> {
-    list_dir(block)
-        .into_iter()
-        .filter(|name| block.join(name).join("partition").exists())
-        .collect()
-}

@@ -444,10 +444,10 @@ fn partition_use_affects_its_disk_but_not_its_siblings() {
     );
     let roots = tree.roots();
     assert_eq!(
-        users::disk_of_partition("sdb2", &roots).as_deref(),
+        partitions::disk_of_partition("sdb2", &roots).as_deref(),
         Some("sdb")
     );
-    assert_eq!(users::disk_of_partition("sdb", &roots), None);
+    assert_eq!(partitions::disk_of_partition("sdb", &roots), None);
     let uses = |name: &str, disk| -> Vec<String> {
         let uses = users::block_usages(name, disk, &roots);
         uses.iter().map(ToString::to_string).collect()
@@ -536,6 +536,54 @@ fn claimable_nodes_are_the_partitions_and_disk_or_the_map() {
     tree.add_mapped_device("dm-0", "253:0", "mpath-3600", "quorum", &["sdb", "sdc"]);
     assert_eq!(nodes("sdb"), [node("dm-0")]);
     assert_eq!(nodes("dm-0"), [node("dm-0")]);
+}
+
+/// Adds the map dm-0 over two paths, with the partitions dm-1 and dm-2.
+fn add_partitioned_map(tree: &Tree) {
+    add_two_paths(tree);
+    tree.add_mapped_device("dm-0", "253:0", "mpath-3600", "q", &["sdb", "sdc"]);
+    tree.add_mapped_device("dm-1", "253:1", "part1-mpath-3600", "q1", &["dm-0"]);
+    tree.add_mapped_device("dm-2", "253:2", "part2-mpath-3600", "q2", &["dm-0"]);
+}
+
+#[test]
+fn a_partition_mapping_is_a_use_only_while_it_is_used() {
+    let tree = Tree::new("mapped-users");
+    add_partitioned_map(&tree);
+    assert_eq!(tree.usages("sdb"), [""; 0]);
+    tree.file(
+        "proc/self/mountinfo",
+        "22 1 253:1 / /data rw - ext4 /dev/mapper/q1 rw\n",
+    );
+    let mounted = "/dev/dm-1 is mounted on /data (ext4)";
+    assert_eq!(tree.usages("sdb"), [mounted]);
+
+    let roots = tree.roots();
+    let uses = |name| {
+        let disk = partitions::disk_of_partition(name, &roots);
+        assert_eq!(disk.as_deref(), Some("dm-0"));
+        texts(&users::block_usages(name, disk.as_deref(), &roots))
+    };
+    assert_eq!(uses("dm-1"), [mounted]);
+    assert_eq!(uses("dm-2"), [""; 0]);
+    tree.add_mapped_device("dm-3", "253:3", "LVM-abc", "vg-lv", &["dm-2"]);
+    let held = "/dev/dm-2 is held by /dev/dm-3 (lvm vg-lv)";
+    assert_eq!(tree.usages("sdc"), [mounted, held]);
+    tree.add_mapped_device("dm-4", "253:4", "partly-other", "other", &["dm-0"]);
+    assert_eq!(uses("dm-1").len(), 2, "the whole map is held");
+}
+
+#[test]
+fn partition_mappings_are_claimable_in_place_of_their_map() {
+    let tree = Tree::new("mapped-claims");
+    add_partitioned_map(&tree);
+    let roots = tree.roots();
+    for block in ["sdb", "dm-0"] {
+        let nodes = users::claimable_nodes_of_block(block.to_owned(), &roots);
+        assert_eq!(nodes, ["/dev/dm-1", "/dev/dm-2"], "{block}");
+    }
+    assert_eq!(partitions::of("dm-0", &roots), ["dm-1", "dm-2"]);
+    assert_eq!(partitions::disk_of_partition("dm-0", &roots), None);
 }
 
 #[test]

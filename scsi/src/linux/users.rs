@@ -11,9 +11,11 @@
 //! * Every path to the LUN is found by WWID and checked, whichever one was named.
 //! * Holders are checked recursively.
 //! * A multipath map over the LUN's own paths counts as a path, not as a use.
+//! * The mapping of a partition counts as a partition, not as a use.
 //!
 //! Use by other hosts is not visible.
 
+use super::partitions;
 use super::resolve::{self, ResolvedDevice, ScsiDisk};
 use super::sysfs::{self, Roots};
 use crate::compat::texts::LVM_HOLDER;
@@ -108,15 +110,6 @@ pub fn with_attached(mut disk: Disk, roots: &Roots) -> Disk {
     disk
 }
 
-/// Returns a partition's parent disk.
-pub(super) fn disk_of_partition(name: &str, roots: &Roots) -> Option<String> {
-    let dir = std::fs::canonicalize(roots.block(name)).ok()?;
-    dir.join("partition")
-        .exists()
-        .then(|| sysfs::name_of(dir.parent()?))
-        .flatten()
-}
-
 /// Returns the uses of a block device through any path. Uses of a whole disk also count for its
 /// partitions.
 pub(super) fn block_usages(name: &str, disk: Option<&str>, roots: &Roots) -> Vec<Usage> {
@@ -132,12 +125,12 @@ pub(super) fn block_usages(name: &str, disk: Option<&str>, roots: &Roots) -> Vec
     let Some(disk) = disk else {
         return usages(&paths(name), roots);
     };
-    let number = sysfs::read_text(&roots.block(name).join("partition"));
+    let number = partitions::number(name, roots);
     let disks = paths(disk);
-    let same = |part: &String| sysfs::read_text(&roots.block(part).join("partition")) == number;
+    let same = |part: &String| partitions::number(part, roots) == number;
     let mut parts: BTreeSet<String> = disks
         .iter()
-        .flat_map(|disk| sysfs::partitions(&roots.block(disk)))
+        .flat_map(|disk| partitions::of(disk, roots))
         .filter(same)
         .collect();
     parts.insert(name.to_owned());
@@ -147,7 +140,7 @@ pub(super) fn block_usages(name: &str, disk: Option<&str>, roots: &Roots) -> Vec
         found.extend(tables.uses_of(disk, roots));
         // Count a multipath map as a use here. The map exposes the partition as another device,
         // which may be in use.
-        for holder in sysfs::list_dir(&roots.block(disk).join("holders")) {
+        for holder in other_holders(disk, roots) {
             found.insert(Usage {
                 node: roots.node(disk),
                 kind: UsageKind::HeldBy {
@@ -161,7 +154,7 @@ pub(super) fn block_usages(name: &str, disk: Option<&str>, roots: &Roots) -> Vec
 }
 
 /// Returns every block node through which this host may have written to the disk: all paths, their
-/// partitions, and multipath maps over them. Empty if `name` is not a kernel disk.
+/// multipath maps, and the partitions of both. Empty if `name` is not a kernel disk.
 #[must_use]
 pub fn block_nodes(name: &str, roots: &Roots) -> Vec<String> {
     let (disks, wwid_dirs) = match resolve::resolve(name, roots) {
@@ -203,17 +196,18 @@ pub fn block_nodes(name: &str, roots: &Roots) -> Vec<String> {
         .filter(|holder| is_map_over(holder, &nodes, roots))
         .collect();
     nodes.extend(maps);
-    let partitions: Vec<String> = nodes
+    let parts: Vec<String> = nodes
         .iter()
-        .flat_map(|node| sysfs::partitions(&roots.block(node)))
+        .flat_map(|node| partitions::of(node, roots))
         .collect();
-    nodes.extend(partitions);
+    nodes.extend(parts);
     nodes.iter().map(|node| roots.node(node)).collect()
 }
 
 /// Returns the block devices that a user of the disk `name` would open exclusively. These are
-/// either the disk and its partitions, or the multipath map over the disk and the map's partitions.
-/// Excludes other paths to the disk. Returns an empty list if `name` is not a kernel disk.
+/// either the disk and its partitions, or the multipath map over the disk. A map whose partitions
+/// are mapped is always claimed, so those take its place. Excludes other paths to the disk. Returns
+/// an empty list if `name` is not a kernel disk.
 #[must_use]
 pub fn claimable_nodes(name: &str, roots: &Roots) -> Vec<String> {
     let block = match resolve::resolve(name, roots) {
@@ -227,16 +221,25 @@ pub fn claimable_nodes(name: &str, roots: &Roots) -> Vec<String> {
 
 pub(super) fn claimable_nodes_of_block(block: String, roots: &Roots) -> Vec<String> {
     // A multipath map opens its paths exclusively, but that does not count as using the disk.
-    let maps = sysfs::list_dir(&roots.block(&block).join("holders"));
+    let maps = other_holders(&block, roots);
     let tops = if maps.is_empty() { vec![block] } else { maps };
     tops.into_iter()
         .flat_map(|top| {
-            let mut nodes = sysfs::partitions(&roots.block(&top));
-            nodes.push(top);
+            let mut nodes = partitions::of(&top, roots);
+            if partitions::mappings_of(&top, roots).is_empty() {
+                nodes.push(top);
+            }
             nodes
         })
         .map(|node| roots.node(&node))
         .collect()
+}
+
+/// Returns the holders of a block device, except the mappings of its partitions.
+fn other_holders(name: &str, roots: &Roots) -> Vec<String> {
+    let mut holders = sysfs::list_dir(&roots.block(name).join("holders"));
+    holders.retain(|holder| !partitions::is_mapping(holder, roots));
+    holders
 }
 
 fn nodes_with_wwid(wwid: &str, roots: &Roots) -> BTreeSet<String> {
@@ -292,12 +295,11 @@ fn collect_usages(
     if depth > HOLDER_DEPTH_MAX || !seen.insert(name.to_owned()) {
         return;
     }
-    let dir = roots.block(name);
     found.extend(tables.uses_of(name, roots));
-    for partition in sysfs::partitions(&dir) {
+    for partition in partitions::of(name, roots) {
         collect_usages(&partition, disks, tables, roots, seen, found, depth + 1);
     }
-    for holder in sysfs::list_dir(&dir.join("holders")) {
+    for holder in other_holders(name, roots) {
         if !is_map_over(&holder, disks, roots) {
             found.insert(Usage {
                 node: roots.node(name),

@@ -26,6 +26,7 @@ use quorum_arbiter::block::content;
 use quorum_arbiter::internal::classify::{Content, Contents, first_data};
 use quorum_arbiter::lun::Lun;
 use schemars::JsonSchema;
+use scsi::disk::internal::partition_mappings;
 use scsi::linux::{BlockDevice, Roots, block_device, loop_devices_on};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -93,8 +94,8 @@ pub(super) struct Plan {
 /// A destination that has been approved for writing.
 pub struct Destination {
     pub(super) plan: Plan,
-    /// The exclusively opened device, which cannot be mounted while this file is open.
-    claim: Option<File>,
+    /// The exclusively opened device, which cannot be mounted while these files are open.
+    claim: Vec<File>,
     /// The disk, if it is written through the block layer.
     unit: Option<Lun>,
 }
@@ -111,7 +112,7 @@ impl Destination {
     ) -> Result<Option<Self>, Failure> {
         let (plan, claim, unit) = if unit::is_unit_name(path) {
             let (plan, lun) = inspect_unit(verb, path, sizing, context)?;
-            (plan, None, Some(lun))
+            (plan, Vec::new(), Some(lun))
         } else {
             let (plan, claim) = inspect_path(verb, path, sizing)?;
             let paths = plan
@@ -190,7 +191,7 @@ impl Destination {
 
 impl Drop for Destination {
     fn drop(&mut self) {
-        drop(self.claim.take());
+        self.claim.clear();
     }
 }
 
@@ -198,7 +199,7 @@ fn inspect_path(
     verb: &'static str,
     path: &Path,
     sizing: &Wish,
-) -> Result<(Plan, Option<File>), Failure> {
+) -> Result<(Plan, Vec<File>), Failure> {
     let metadata = match std::fs::metadata(path) {
         Ok(metadata) => Some(metadata),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -223,10 +224,10 @@ fn inspect_path(
         .then(|| block_device(path, &Roots::default()))
         .flatten();
     let mut refusals = describe_local_uses(path, is_device, device.as_ref());
-    let mut claim = None;
+    let mut claim = Vec::new();
     if is_device {
-        match open_exclusive(path) {
-            Ok(file) => claim = Some(file),
+        match claim_device(path) {
+            Ok(files) => claim = files,
             Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
                 if refusals.is_empty() {
                     refusals.push(
@@ -351,6 +352,16 @@ fn describe_local_uses(path: &Path, is_device: bool, device: Option<&BlockDevice
         .iter()
         .map(|node| format!("this file is in use on this host: it is the backing file of {node}"))
         .collect()
+}
+
+/// Claims a device, or the mappings of its partitions, which have claimed the device themselves.
+fn claim_device(path: &Path) -> io::Result<Vec<File>> {
+    let mappings = partition_mappings(path, &Roots::default());
+    if mappings.is_empty() {
+        return Ok(vec![open_exclusive(path)?]);
+    }
+    let claim = |node: &String| open_exclusive(node.as_ref());
+    mappings.iter().map(claim).collect()
 }
 
 /// Opens a device exclusively, so that nothing else, such as a file system, can claim it. Also

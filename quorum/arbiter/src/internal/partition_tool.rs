@@ -9,8 +9,14 @@ use std::path::Path;
 /// the kernel. The partitions of a multipath map are further maps, which only `kpartx` creates.
 #[must_use]
 pub fn needed_for(disk: &Path) -> Option<&'static str> {
+    let is_unknown = find_data_partition(disk).ok()?.is_none();
+    for_disk(disk).filter(|_| is_unknown)
+}
+
+/// Returns the program, unless the disk is missing. Both take the options `-u` and `-d`.
+#[must_use]
+pub fn for_disk(disk: &Path) -> Option<&'static str> {
     let node = disk.canonicalize().ok()?;
     let is_map = node.file_name()?.to_str()?.starts_with("dm-");
-    let is_unknown = find_data_partition(disk).ok()?.is_none();
-    is_unknown.then_some(if is_map { "kpartx" } else { "partx" })
+    Some(if is_map { "kpartx" } else { "partx" })
 }

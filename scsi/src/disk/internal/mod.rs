@@ -6,6 +6,8 @@ pub use super::probe::{Attentions, PathProbe, PathState};
 pub use super::same_unit::doubt_identity;
 #[cfg(feature = "linux")]
 pub use crate::linux::confirm::foreign_paths;
+#[cfg(feature = "linux")]
+pub use crate::linux::partitions::{disk_of_partition, partition_mappings};
 #[cfg(all(feature = "linux", feature = "initiator"))]
 pub use crate::linux::path_states::kernel_states;
 #[cfg(feature = "linux")]

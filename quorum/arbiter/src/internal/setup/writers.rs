@@ -6,6 +6,7 @@
 use super::{OPEN_TIMEOUT, within};
 use crate::block::in_use;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+use scsi::disk::internal::disk_of_partition;
 use scsi::linux::{Roots, claimable_nodes};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -62,6 +63,9 @@ impl DeviceStack {
     }
 
     fn above(mut open: Vec<String>, roots: Roots) -> Self {
+        // A map with mapped partitions is not claimable, but can have writes of its own.
+        let disks = open.iter().filter_map(|one| disk_of_partition(one, &roots));
+        open.extend(Vec::from_iter(disks));
         let names = BTreeSet::new();
         let mut stack = Self { roots, names };
         while let Some(name) = open.pop() {
@@ -175,7 +179,7 @@ mod tests {
     use crate::test_dir::TestDir;
 
     #[test]
-    fn a_write_is_found_on_a_partition_while_its_map_counts_none() {
+    fn a_write_is_found_on_a_partition_and_on_its_map() {
         let dir = TestDir::new("writers");
         let put = |file: &str, text: &str| {
             let path = dir.path().join("class/block").join(file);
@@ -185,9 +189,11 @@ mod tests {
         put("dm-0/inflight", "0 0\n");
         put("dm-0/holders/dm-1", "");
         put("dm-1/inflight", "3 0\n");
+        put("dm-1/dm/uuid", "part1-mpath-3600");
+        put("dm-1/slaves/dm-0", "");
         let (sys, dev) = (dir.path().to_owned(), dir.path().to_owned());
         let stack = DeviceStack::above(
-            vec!["dm-0".into()],
+            vec!["dm-1".into()],
             Roots {
                 sys,
                 dev,
@@ -200,6 +206,12 @@ mod tests {
         assert_eq!(
             stack.find_writer(),
             Some(Writer::InFlight(dir.path().join("dm-1")))
+        );
+        put("dm-1/inflight", "0 0\n");
+        put("dm-0/inflight", "0 1\n");
+        assert_eq!(
+            stack.find_writer(),
+            Some(Writer::InFlight(dir.path().join("dm-0")))
         );
     }
 }
