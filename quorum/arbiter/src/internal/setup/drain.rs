@@ -36,14 +36,19 @@ pub(super) fn sync_block_devices(disk: &Disk) -> Result<Vec<String>, SetupError>
     for node in nodes {
         let name = node.clone();
         match within(OPEN_TIMEOUT, move || sync_device_node(&name)) {
-            Some(Ok(())) => {}
-            Some(Err(error)) => {
-                remarks.push(format!("failed to flush pending writes to {node}: {error}"));
-            }
+            Some(synced) => remarks.extend(describe_sync(&node, synced)),
             None => return Err(SetupError::FlushHangs(node)),
         }
     }
     Ok(remarks)
+}
+
+/// Returns a note if a sync has failed, unless by a reservation conflict. A sync ends with a flush
+/// of the disk's cache, which a reserved disk refuses to every standby, with or without writes.
+fn describe_sync(node: &str, synced: io::Result<()>) -> Option<String> {
+    let error = synced.err()?;
+    (error.raw_os_error() != Some(libc::EBADE))
+        .then(|| format!("failed to flush pending writes to {node}: {error}"))
 }
 
 /// Waits for the writes that are in no page cache, which a sync does not cover.
@@ -65,4 +70,16 @@ fn sync_device_node(node: &str) -> io::Result<()> {
     let mut options = OpenOptions::new();
     options.read(true).custom_flags(libc::O_NONBLOCK);
     options.open(node)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{describe_sync, io};
+
+    #[test]
+    fn a_reservation_conflict_is_expected_but_a_lost_page_is_reported() {
+        let note = |errno| describe_sync("/dev/sdb", Err(io::Error::from_raw_os_error(errno)));
+        assert_eq!(note(libc::EBADE), None);
+        assert!(note(libc::EIO).is_some_and(|text| text.contains("/dev/sdb")));
+    }
 }
