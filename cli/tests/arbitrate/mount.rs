@@ -1,10 +1,12 @@
 //! `qctl arbitrate --mount`: a file system that only the owner mounts. The tests need root, a loop
 //! device and mke2fs, and report a skip otherwise.
 
-use super::world::{RunningProcess, World, depose_owner, until};
+use super::world::{RunningProcess, World, depose_owner, is_alive, until, until_dead};
 use crate::lateness::retry_if_late;
 use nix::errno::Errno;
-use nix::sys::signal::Signal;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::Value;
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -250,5 +252,157 @@ fn hand_over_of_a_busy_file_system_keeps_unsynced_writes() {
         assert_eq!(std::fs::read(path).unwrap(), b"unsynced");
         owner.signal(Signal::SIGTERM);
         assert!(owner.until("unmounted")["error"].is_null());
+    });
+}
+
+/// Kills an owner, and waits until its keeper has ended the command. The mount stays.
+fn kill_owner(mut qctl: RunningProcess, volume: &Volume) {
+    qctl.signal(Signal::SIGKILL);
+    assert_eq!(qctl.wait_for_exit().0, None);
+    assert!(is_mounted(&volume.target));
+}
+
+/// Runs an arbitration that must be refused, and returns its exit code and output.
+fn start_again(world: &World, volume: &Volume) -> (Option<i32>, String) {
+    let mount = volume.mount_option();
+    world.start(1, &[&mount], &["true"]).wait_for_exit()
+}
+
+/// Returns the files of one kind in the host's runtime directory.
+fn runtime_files(world: &World, prefix: &str) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(world.file("run")).unwrap().flatten();
+    let wanted = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix));
+    wanted.map(|entry| entry.path()).collect()
+}
+
+fn edit_record(world: &World, edit: impl FnOnce(&mut Value)) {
+    let path = runtime_files(world, "mount+").pop().unwrap();
+    let mut record = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+    edit(&mut record);
+    std::fs::write(path, record.to_string()).unwrap();
+}
+
+fn assert_is_left_alone(volume: &Volume) {
+    assert_safe!(is_mounted(&volume.target), "it was detached");
+    let written = std::fs::write(volume.target.join("probe"), "written");
+    assert_safe!(written.is_ok(), "it was shut down: {written:?}");
+}
+
+/// Kills an owner and its keeper. Returns a process of the command that survives in the file
+/// system, or `None` if the command has no cgroup.
+fn leave_orphan(world: &World, volume: &Volume) -> Option<i32> {
+    let line = format!(
+        "cd {}; sleep 600 & echo $PPID >{}; echo $! >{}; wait",
+        volume.target.display(),
+        world.file("keeper").display(),
+        world.file("orphan").display()
+    );
+    let mut qctl = world.start(1, &[&volume.mount_option()], &["sh", "-c", &line]);
+    qctl.until("command-started");
+    let orphan = world.wait_for_number_in_file("orphan");
+    let cgroups = std::fs::read_to_string(format!("/proc/{orphan}/cgroup")).unwrap();
+    if !cgroups.contains("qctl-command-") {
+        qctl.signal(Signal::SIGTERM);
+        qctl.wait_for_exit();
+        return None;
+    }
+    qctl.signal(Signal::SIGSTOP);
+    let keeper = world.wait_for_number_in_file("keeper");
+    kill(Pid::from_raw(keeper), Signal::SIGKILL).unwrap();
+    until_dead(keeper);
+    qctl.signal(Signal::SIGKILL);
+    qctl.process.wait().unwrap();
+    assert!(is_alive(orphan));
+    Some(orphan)
+}
+
+#[test]
+fn next_start_shuts_down_and_detaches_the_mount_of_a_killed_owner() {
+    with_volume(|world, volume| {
+        let owner = start(world, volume);
+        let mut file = File::create(volume.target.join("open")).unwrap();
+        kill_owner(owner, volume);
+        let (code, printed) = start_again(world, volume);
+        assert_eq!(code, Some(107), "{printed}");
+        assert!(
+            printed.contains("only while another node holds"),
+            "{printed}"
+        );
+        assert_safe!(!is_mounted(&volume.target), "it is still mounted");
+        let write = file.write_all(b"of an earlier term");
+        assert_safe!(write.is_err(), "the file system was not shut down");
+        drop(file);
+
+        kill_owner(start(world, volume), volume);
+        let mut without_mount = world.start(1, &[], &["true"]);
+        without_mount.until("command-started");
+        assert_safe!(!is_mounted(&volume.target), "it is still mounted");
+        assert_eq!(runtime_files(world, "mount+"), [] as [PathBuf; 0]);
+    });
+}
+
+#[test]
+fn next_start_ends_the_old_command_but_only_in_the_recorded_cgroup() {
+    with_volume(|world, volume| {
+        let Some(orphan) = leave_orphan(world, volume) else {
+            return test_support::skip("it needs cgroup2");
+        };
+        let mut id = Value::from(0);
+        edit_record(world, |it| std::mem::swap(&mut it["cgroup"]["id"], &mut id));
+        let (code, printed) = start_again(world, volume);
+        assert_safe!(is_alive(orphan), "a process of another cgroup was killed");
+        // The process holds the lock of the nexus.
+        assert_eq!(code, Some(24), "{printed}");
+        assert_is_left_alone(volume);
+
+        edit_record(world, |it| it["cgroup"]["id"] = id);
+        let mut next = start(world, volume);
+        until_dead(orphan);
+        next.signal(Signal::SIGTERM);
+        assert!(next.until("unmounted")["error"].is_null());
+        assert_eq!(next.wait_for_exit().0, Some(143));
+        assert_eq!(runtime_files(world, "mount+"), [] as [PathBuf; 0]);
+    });
+}
+
+#[test]
+fn line_that_is_typed_twice_leaves_the_owner_alone() {
+    with_volume(|world, volume| {
+        let mut owner = start(world, volume);
+        let (code, printed) = start_again(world, volume);
+        assert_is_left_alone(volume);
+        assert_eq!(code, Some(107), "{printed}");
+        let named = format!("process {} already arbitrates", owner.process.id());
+        assert!(printed.contains(&named), "{printed}");
+        assert!(!printed.contains("umount"), "{printed}");
+        owner.signal(Signal::SIGTERM);
+        assert_eq!(owner.wait_for_exit().0, Some(143));
+    });
+}
+
+#[test]
+fn next_start_leaves_a_mount_alone_that_is_not_the_recorded_one() {
+    let run = |command: &mut Command| assert!(command.status().unwrap().success());
+    let mount_by_hand = |_: &World, volume: &Volume| {
+        run(Command::new("umount").arg(&volume.target));
+        run(Command::new("mount")
+            .arg(&volume.device)
+            .arg(&volume.target));
+    };
+    let changes: [&dyn Fn(&World, &Volume); 4] = [
+        &mount_by_hand,
+        &|world, _| edit_record(world, |it| it["boot"] = "another".into()),
+        &|world, _| edit_record(world, |it| it["mount"]["id"] = 0.into()),
+        &|world, _| edit_record(world, |it| *it = "no record".into()),
+    ];
+    with_volume(|world, volume| {
+        for change in changes {
+            kill_owner(start(world, volume), volume);
+            change(world, volume);
+            let (code, printed) = start_again(world, volume);
+            assert_is_left_alone(volume);
+            assert_eq!(code, Some(107), "{printed}");
+            run(Command::new("umount").arg(&volume.target));
+        }
     });
 }

@@ -146,8 +146,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "WHERE")]
     log: Option<quorum_log::LogLocation>,
     /// Mount this file system after winning the disk and before CMD starts, and unmount it after
-    /// CMD exits. The log may be a file in it; a clean stop then releases the disk, because no
-    /// other node could read the parked mark
+    /// CMD exits. If qctl is killed, its next start removes the mount. The log may be a file in it;
+    /// a clean stop then releases the disk, because no other node could read the parked mark
     #[arg(long, value_name = "DEVICE:DIR")]
     mount: Option<mount::Mount>,
     /// Time between TERM and KILL when CMD is stopped. Capped by the timings when the disk is lost

@@ -2,14 +2,18 @@
 //! names.
 
 use super::Args;
+use super::mount::{LeftoverError, Leftovers, Site};
 use super::quorum_log::LogAccess;
 use super::record::What;
+use super::session::failure_from_start_error;
 use crate::common::Context;
 use crate::common::clock::ms;
 use crate::common::exit::{Exit, Failure};
 pub(crate) use crate::common::named::ProfileArg;
+use crate::common::output::print_warning;
 use crate::common::words::quoted;
 use quorum_arbiter::arbiter::{Settings, WatchdogOptions};
+use quorum_arbiter::internal::advice::unmount_caution;
 use quorum_arbiter::internal::exclusion::PendingProof;
 use quorum_arbiter::internal::setup::{
     self, ExpectedDisk, Guards, LocalUse, OPEN_TIMEOUT, ReadyDisk, SetupError, SharedContent,
@@ -19,12 +23,18 @@ use quorum_protocol::times::{Demand, Times};
 use scsi::disk::{AccessMethod, Disk, Options, Purpose};
 use scsi::internal::hash::fnv1a64;
 use scsi::reservation::{Answer, Capabilities, Reply, Support, Verb};
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Advice for a file system that is still active.
-pub(super) const STILL_IN_USE_HINT: &str = "stop the processes using the file system, or unmount it in their namespace \
-     (`nsenter -t PID -m umount DIR`)";
+/// Returns the advice for a file system that is still active.
+pub(super) fn still_in_use_hint() -> String {
+    format!(
+        "stop the processes that use the file system, or unmount it in their namespace (`nsenter \
+         -t PID -m umount DIR`); {}",
+        unmount_caution("this host")
+    )
+}
 
 /// Everything needed to start an arbitration.
 pub(super) struct Setup {
@@ -32,6 +42,8 @@ pub(super) struct Setup {
     pub(super) disk: ReadyDisk,
     /// The arbiter's settings.
     pub(super) settings: Settings,
+    /// Where the mount is recorded.
+    pub(super) site: Site,
     /// The quorum log.
     pub(super) log: Option<LogAccess>,
     /// The first event.
@@ -46,7 +58,8 @@ pub(super) struct Setup {
     pub(super) loss_grace: Duration,
 }
 
-/// Opens the disk and resolves the settings that the arguments omit. Does not modify the disk.
+/// Opens the disk, removes what a killed `qctl` has left on it, and resolves the settings that the
+/// arguments omit. Neither registers nor reserves.
 pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     refuse_real_watchdog(args)?;
     // Check the log first, because opening an emulated disk may create it. Files under --mount are
@@ -63,7 +76,11 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     if args.accept_shared_content {
         guards.shared_content = SharedContent::Unchecked;
     }
-    let mut checked = guards.open(|purpose| open(args, context, purpose), refusal)?;
+    let running = Cell::new(None);
+    let mut checked = guards.open(
+        |purpose| open_without_leftovers(args, context, purpose, &running),
+        |error| refusal_beside(error, running.get()),
+    )?;
     let (mode, why) = choose_mode(args, checked.disk())?;
     if args.freeze_for.is_some() {
         refuse_unsafe_freeze(mode, checked.disk(), to_mount)?;
@@ -120,6 +137,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     });
     Ok(Setup {
         started: start_event(args, disk, &settings, mode, &why),
+        site: site(args, disk)?,
         settings,
         log,
         remarks,
@@ -139,6 +157,74 @@ const fn guards(to_mount: Option<&Path>) -> Guards<'_> {
         expected: ExpectedDisk::Any,
         local_use: LocalUse::Refused { to_mount },
         shared_content: SharedContent::Refused,
+    }
+}
+
+fn site(args: &Args, disk: &Disk) -> Result<Site, Failure> {
+    let host = simulated_host_dir(args);
+    let (_, runtime_dir) = setup::directories(disk, host.as_deref()).map_err(refusal)?;
+    let nexuses = disk.paths.iter().flat_map(|path| path.lock_names.clone());
+    Ok(Site {
+        runtime_dir,
+        wwid: setup::unique_name(disk),
+        nexuses: nexuses.collect(),
+    })
+}
+
+/// Opens the disk, and removes the old command and mount of a process that is gone. Sets `running`
+/// to a process that has a mount and is not gone.
+fn open_without_leftovers(
+    args: &Args,
+    context: &Context,
+    purpose: Purpose,
+    running: &Cell<Option<u32>>,
+) -> Result<Disk, Failure> {
+    let disk = open(args, context, purpose)?;
+    let mut leftovers = Leftovers::default();
+    let result = leftovers.remove(&site(args, &disk)?);
+    // These are no events, because a guard may still refuse the start.
+    for note in &leftovers.removed {
+        print_warning(note);
+    }
+    result.map_err(leftover_failure)?;
+    running.set(leftovers.running);
+    if leftovers.removed.is_empty() {
+        return Ok(disk);
+    }
+    // The disk's uses are found when it is opened.
+    drop(disk);
+    open(args, context, purpose)
+}
+
+fn leftover_failure(error: LeftoverError) -> Failure {
+    match error {
+        LeftoverError::Lock(error) => failure_from_start_error(&error.into()),
+        LeftoverError::Hangs(what) => Failure::new(
+            Exit::TimedOut,
+            format!("not started: timed out detaching the old mount of {what}"),
+            "check the kernel log; repair or remove the path, then try again",
+        ),
+        LeftoverError::Unknown(error) => Failure::new(
+            Exit::Unsafe,
+            format!("not started: cannot remove the mount of an earlier qctl arbitrate: {error}"),
+            "run the same command again as root; if that fails too, reset this host without a \
+             shutdown, which would write old data back",
+        ),
+    }
+}
+
+/// Like [`refusal`]. The mount of a `running` arbitration is not for the operator to remove.
+fn refusal_beside(error: SetupError, running: Option<u32>) -> Failure {
+    match (&error, running) {
+        (SetupError::InUse(_) | SetupError::HiddenMount(_), Some(pid)) => Failure::new(
+            Exit::Unsafe,
+            error.to_string(),
+            format!(
+                "qctl disk held   (process {pid} already arbitrates for this disk, and has mounted \
+                 it)"
+            ),
+        ),
+        _ => refusal(error),
     }
 }
 
@@ -194,10 +280,13 @@ fn refusal(error: SetupError) -> Failure {
         SetupError::InUse(_) => Failure::new(
             Exit::Unsafe,
             message,
-            "free the disk first (umount, swapoff, vgchange -an, mdadm --stop) and prevent its \
-             use at boot; let CMD mount it once this node is the owner",
+            format!(
+                "prevent this use at boot, and end it (umount, swapoff, vgchange -an, mdadm \
+                 --stop); {}",
+                unmount_caution("this host")
+            ),
         ),
-        SetupError::HiddenMount(_) => Failure::new(Exit::Unsafe, message, STILL_IN_USE_HINT),
+        SetupError::HiddenMount(_) => Failure::new(Exit::Unsafe, message, still_in_use_hint()),
         SetupError::OpenHangs(_) | SetupError::FlushHangs(_) => Failure::new(
             Exit::TimedOut,
             message,
@@ -434,6 +523,7 @@ mod tests {
             let failure = refusal(guards(None).check(&disk).unwrap_err());
             assert_eq!(failure.exit, Exit::Unsafe);
             assert!(failure.message.contains(&usage.to_string()));
+            assert!(failure.next.contains(&unmount_caution("this host")));
         }
         std::fs::remove_dir_all(directory).unwrap();
     }

@@ -1,5 +1,8 @@
 //! Starts an arbiter on all paths of a disk. This module is not part of the supported API.
 
+pub use super::lock::lock_nexuses;
+pub use super::names::file_name as host_file_name;
+
 use super::lock::NexusLocks;
 use super::lost_write_file::LostWriteFile;
 use super::path_watcher::PathWatcher;

@@ -52,6 +52,31 @@ pub enum LockError {
     },
 }
 
+/// Locks nexuses for as long as the returned files are open, without starting an arbiter. The files
+/// keep their contents, from which the next arbiter learns who has held them last.
+///
+/// # Errors
+/// Fails at once if a nexus is locked.
+pub fn lock_nexuses(
+    runtime_dir: &Path,
+    wwid: &str,
+    nexuses: &[String],
+) -> Result<Vec<File>, LockError> {
+    let lock = |nexus: &String| {
+        let path = runtime_dir.join(file_name("arbiter", &[wwid, nexus]));
+        match lock_file::try_take(&path, Sharing::Exclusive) {
+            Ok(Some(file)) => Ok(file),
+            Ok(None) => {
+                let recorded = File::open(&path).ok().as_mut().and_then(read_pid);
+                let pid = living_holder(&path, recorded);
+                Err(LockError::Taken { pid, path })
+            }
+            Err(source) => Err(LockError::File { path, source }),
+        }
+    };
+    BTreeSet::from_iter(nexuses).into_iter().map(lock).collect()
+}
+
 fn pid_text(pid: Option<u32>) -> String {
     pid.map_or_else(|| String::from("(unknown)"), |pid| pid.to_string())
 }

@@ -11,7 +11,8 @@ const FILE_NAME_MAX: usize = 180;
 
 /// Joins `kind` and `names`, escaping all bytes of the names except letters, digits, `-` and `_` as
 /// `%xx`.
-pub(super) fn file_name(kind: &str, names: &[&str]) -> String {
+#[must_use]
+pub fn file_name(kind: &str, names: &[&str]) -> String {
     let mut escaped = String::from(kind);
     for name in names {
         escaped.push('+');

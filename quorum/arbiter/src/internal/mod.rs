@@ -2,6 +2,7 @@
 //! short of memory, descriptors or threads. Not part of the supported API.
 
 pub mod admission;
+pub mod advice;
 pub mod block_commands;
 pub mod children;
 pub mod classify;
@@ -11,6 +12,7 @@ pub mod exclusion;
 pub mod exit;
 pub mod files;
 pub mod memory;
+pub mod mount_id;
 pub mod oom;
 #[cfg(feature = "cluster")]
 pub mod partition_tool;

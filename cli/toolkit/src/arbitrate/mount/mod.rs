@@ -11,7 +11,16 @@
 //! * After losing the disk. The file system is first shut down, if it supports that ([`shutdown`]),
 //!   so that it cannot write even if it stays active.
 //!
+//! The mount is recorded ([`record`]), so that the next start can remove it if this process is
+//! killed ([`leftovers`]).
+//!
 //! The system calls block, so they run on separate threads that report to the session.
+
+mod leftovers;
+mod record;
+
+pub(super) use leftovers::{LeftoverError, Leftovers};
+pub(super) use record::Site;
 
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount};
@@ -20,6 +29,8 @@ use quorum_arbiter::block::in_use;
 use quorum_arbiter::block::shutdown;
 use quorum_arbiter::internal::conflict;
 use quorum_arbiter::internal::pinned::{Pinned, unmount_at};
+use quorum_arbiter::keeper::Cgroup;
+use record::RecordFile;
 use scsi::disk::Disk;
 use scsi::disk::internal::foreign_paths;
 use scsi::linux::{Roots, block_nodes};
@@ -49,6 +60,8 @@ pub(super) struct Mount {
     target: PathBuf,
     /// The resolved target, while this process has mounted it. Locked while that changes.
     mounted_at: Arc<Mutex<Option<PathBuf>>>,
+    /// The record of that mount. Never locked during a call that can hang.
+    record: Arc<Mutex<Option<RecordFile>>>,
 }
 
 impl FromStr for Mount {
@@ -65,11 +78,22 @@ impl FromStr for Mount {
             source: source.into(),
             target,
             mounted_at: Arc::default(),
+            record: Arc::default(),
         })
     }
 }
 
 impl Mount {
+    /// Returns the mount that another process has left at `at`.
+    fn left_at(source: &Path, at: &Path) -> Self {
+        Self {
+            source: source.to_owned(),
+            target: at.to_owned(),
+            mounted_at: Arc::new(Mutex::new(Some(at.to_owned()))),
+            record: Arc::default(),
+        }
+    }
+
     /// Formats the mount as `/dev/sdb1 on /srv/q`.
     pub(super) fn describe(&self) -> String {
         format!("{} on {}", self.source.display(), self.target.display())
@@ -85,7 +109,7 @@ impl Mount {
     /// # Errors
     /// Returns the kernel's error. Also fails if a file system is still active on the device,
     /// because mounting it again would show its cached data instead of the disk's contents.
-    pub(super) fn mount(&self) -> io::Result<String> {
+    pub(super) fn mount(&self, site: &Site) -> io::Result<String> {
         let mut mounted_at = self.lock();
         self.ensure_unused(UNMOUNT_RETRIES)?;
         if let Some((_, why)) = foreign_paths(&self.source.to_string_lossy()).pop_first() {
@@ -104,8 +128,11 @@ impl Mount {
                 None::<&str>,
             ) {
                 Ok(()) => {
-                    *mounted_at = Some(resolved);
-                    return Ok(kind);
+                    let recorded = self.record_mount(site, &resolved);
+                    if recorded.is_ok() || unmount_at(&resolved, MntFlags::MNT_DETACH).is_err() {
+                        *mounted_at = Some(resolved);
+                    }
+                    return recorded.map(|()| kind);
                 }
                 // Wrong file system type.
                 Err(Errno::EINVAL) => {
@@ -121,6 +148,28 @@ impl Mount {
             Some(why) => io::Error::new(refused.kind(), format!("{refused}: {why}")),
             None => refused,
         })
+    }
+
+    fn record_mount(&self, site: &Site, at: &Path) -> io::Result<()> {
+        let record = RecordFile::create(site, &self.source, at).map_err(|error| {
+            let directory = site.runtime_dir.display();
+            io::Error::other(format!("cannot record the mount in {directory}: {error}"))
+        })?;
+        *self.record() = Some(record);
+        Ok(())
+    }
+
+    /// Adds the command's cgroup to the record of the mount.
+    pub(super) fn record_cgroup(&self, cgroup: &Cgroup) -> io::Result<()> {
+        let mut record = self.record();
+        record.as_mut().map_or(Ok(()), |it| it.add_cgroup(cgroup))
+    }
+
+    /// Forgets a mount that is gone.
+    fn forget(&self, mounted_at: &mut Option<PathBuf>) {
+        *mounted_at = None;
+        let record = self.record().take();
+        record.into_iter().for_each(RecordFile::remove);
     }
 
     /// Flushes and unmounts the file system while this node still owns the disk. It is not an error
@@ -153,7 +202,7 @@ impl Mount {
                 Err(errno) => return Err(errno.into()),
             }
         }
-        *mounted_at = None;
+        self.forget(&mut mounted_at);
         self.ensure_unused(UNMOUNT_RETRIES)
     }
 
@@ -162,10 +211,22 @@ impl Mount {
     /// # Errors
     /// Fails if the file system stays active. If it supports shutdown, it cannot write even then.
     pub(super) fn detach(&self) -> io::Result<()> {
+        let is_shut_down = self.shut_down_and_detach()?;
+        self.ensure_unused(CHECKS_AFTER_LOSS)
+            .map_err(|error| match is_shut_down {
+                true => io::Error::other(format!(
+                    "the file system is shut down and cannot write, but {error}"
+                )),
+                false => error,
+            })
+    }
+
+    /// Removes the mount, if there is one. Returns whether its file system was shut down.
+    fn shut_down_and_detach(&self) -> io::Result<bool> {
         let mut mounted_at = self.lock();
         // The directory may be the mount point of another file system too.
         let Some(target) = mounted_at.as_deref() else {
-            return self.ensure_unused(CHECKS_AFTER_LOSS);
+            return Ok(false);
         };
         let shut_down = self
             .open_root()
@@ -174,14 +235,8 @@ impl Mount {
             Ok(()) | Err(NOT_MOUNTED_ERRNO | Errno::ENOENT) => {}
             Err(errno) => return Err(errno.into()),
         }
-        *mounted_at = None;
-        self.ensure_unused(CHECKS_AFTER_LOSS)
-            .map_err(|error| match shut_down {
-                Ok(()) => io::Error::other(format!(
-                    "the file system is shut down and cannot write, but {error}"
-                )),
-                Err(_) => error,
-            })
+        self.forget(&mut mounted_at);
+        Ok(shut_down.is_ok())
     }
 
     /// Flushes the file system after a pause of the disk.
@@ -202,6 +257,10 @@ impl Mount {
         self.mounted_at
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn record(&self) -> MutexGuard<'_, Option<RecordFile>> {
+        self.record.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn open_root(&self) -> io::Result<File> {
@@ -271,7 +330,12 @@ mod tests {
         let mount: Mount = "/nonexistent/device:/nonexistent/directory"
             .parse()
             .unwrap();
-        assert!(mount.mount().is_err());
+        let site = Site {
+            runtime_dir: "/nonexistent/run".into(),
+            wwid: String::new(),
+            nexuses: Vec::new(),
+        };
+        assert!(mount.mount(&site).is_err());
         assert!(mount.unmount().is_err());
         assert!(mount.detach().is_err());
     }

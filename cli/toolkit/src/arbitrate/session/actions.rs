@@ -6,7 +6,7 @@
 use super::{Message, Session, instant_to_moment};
 use crate::arbitrate::mount::Mount;
 use crate::arbitrate::record::What;
-use crate::arbitrate::setup::STILL_IN_USE_HINT;
+use crate::arbitrate::setup::still_in_use_hint;
 use crate::arbitrate::{event_text, quorum_log};
 use crate::common::exit::{Exit, Failure, Outcome};
 use quorum_arbiter::keeper::SupervisedCommand;
@@ -23,7 +23,8 @@ impl Session<'_> {
         match output.into() {
             TenancyOutput::Enter(phase) => self.notify_manager(phase),
             TenancyOutput::Mount => {
-                self.spawn_mount_action(|mount| Message::Mounted(mount.mount()));
+                let site = self.site.clone();
+                self.spawn_mount_action(move |mount| Message::Mounted(mount.mount(&site)));
             }
             TenancyOutput::Unmount => {
                 let log = self.claimed.take();
@@ -155,7 +156,11 @@ impl Session<'_> {
             let failure = Failure::new(
                 Exit::Unknown,
                 format!("failed to unmount {what}, so the disk stays reserved: {error}"),
-                format!("{STILL_IN_USE_HINT}, then start and stop qctl on this node again"),
+                format!(
+                    "start qctl on this node again, which detaches a mount that is left. If it is \
+                     refused, {}",
+                    still_in_use_hint()
+                ),
             );
             self.history.failure = Some(failure.outcome(Outcome::Unknown));
         }

@@ -2,8 +2,9 @@
 
 use super::{Message, Session};
 use crate::arbitrate::record::What;
+use nix::unistd::Pid;
 use quorum_arbiter::keeper::{
-    CommandUpdate, DEADLINE_EXPIRED_ERRNO, DeadlineAction, Job, Report, SpawnedChild,
+    Cgroup, CommandUpdate, DEADLINE_EXPIRED_ERRNO, DeadlineAction, Job, Report, SpawnedChild,
     SupervisedCommand, unblock_signals,
 };
 use quorum_protocol::tenancy::internal::FreezeInput;
@@ -29,7 +30,7 @@ impl Session<'_> {
         let command = self.args.command.clone();
         let job = Job::new(command, ownership.proved_until(), at_the_end)
             .with(self.environment())
-            .in_cgroup(self.freezer());
+            .in_cgroup(self.command_cgroup());
         let inbox = self.inbox_tx.clone();
         let kept = self.arbiter.lock_descriptors().and_then(|locks| {
             SupervisedCommand::start(job.holding(locks), move |fate| {
@@ -44,6 +45,31 @@ impl Session<'_> {
             }
             Err(error) => not_started(error.raw_os_error().or(Some(libc::EAGAIN))),
         }
+    }
+
+    /// Returns a cgroup for the command, if this host allows one. It serves to freeze the command,
+    /// and lets the next start end a command that keeps an old mount busy.
+    fn command_cgroup(&mut self) -> Option<Cgroup> {
+        let args = self.args;
+        if args.freeze_for.is_none() && args.mount.is_none() {
+            return None;
+        }
+        let name = format!("qctl-command-{}", Pid::this());
+        let cgroup = own_cgroup().and_then(|own| own.child(&name).ok());
+        if cgroup.is_none() && args.freeze_for.is_some() {
+            self.print_remark(
+                "cannot create a cgroup, so the command will be frozen with SIGSTOP, which any \
+                 SIGCONT undoes; run as root, or in a unit with Delegate=yes",
+            );
+        }
+        if let (Some(mount), Some(cgroup)) = (&args.mount, &cgroup)
+            && let Err(error) = mount.record_cgroup(cgroup)
+        {
+            self.print_remark(&format!(
+                "cannot record the command's cgroup, so the next start cannot end it: {error}"
+            ));
+        }
+        cgroup
     }
 
     /// Starts the `--then` command. The command may keep running after this node stops owning the
@@ -153,4 +179,13 @@ impl Session<'_> {
         self.command = None;
         self.step(Input::Ended { status });
     }
+}
+
+/// Returns this process's cgroup. Below it, the command stays within its unit's limits.
+fn own_cgroup() -> Option<Cgroup> {
+    let listed = std::fs::read_to_string("/proc/self/cgroup").ok()?;
+    let path = listed.lines().find_map(|line| line.strip_prefix("0::/"))?;
+    let own = Cgroup::at(Cgroup::root()?.directory().join(path));
+    // In a container, the mount may show another part of the hierarchy.
+    own.own_processes().contains(&Pid::this()).then_some(own)
 }

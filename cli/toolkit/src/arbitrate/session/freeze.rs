@@ -1,10 +1,8 @@
 //! `--freeze-for`: connects the keeper's freezer and the arbiter's resumed terms to `Tenancy`.
 
 use super::{Message, Session};
-use nix::unistd::Pid;
 use quorum_arbiter::arbiter::internal::{access_right_of, end_term};
 use quorum_arbiter::arbiter::now;
-use quorum_arbiter::keeper::Cgroup;
 use quorum_protocol::tenancy::Input;
 use quorum_protocol::tenancy::internal::{FreezeInput, FreezeOutput, handle_freeze, poll_freeze};
 use std::io;
@@ -50,27 +48,4 @@ impl Session<'_> {
         ));
         self.step_freeze(FreezeInput::NotSynced);
     }
-
-    /// Returns a cgroup for the command, if it may be frozen and this host allows one.
-    pub(super) fn freezer(&mut self) -> Option<Cgroup> {
-        self.args.freeze_for?;
-        let name = format!("qctl-command-{}", Pid::this());
-        let cgroup = own_cgroup().and_then(|own| own.child(&name).ok());
-        if cgroup.is_none() {
-            self.print_remark(
-                "cannot create a cgroup, so the command will be frozen with SIGSTOP, which any \
-                 SIGCONT undoes; run as root, or in a unit with Delegate=yes",
-            );
-        }
-        cgroup
-    }
-}
-
-/// Returns this process's cgroup. Below it, the command stays within its unit's limits.
-fn own_cgroup() -> Option<Cgroup> {
-    let listed = std::fs::read_to_string("/proc/self/cgroup").ok()?;
-    let path = listed.lines().find_map(|line| line.strip_prefix("0::/"))?;
-    let own = Cgroup::at(Cgroup::root()?.directory().join(path));
-    // In a container, the mount may show another part of the hierarchy.
-    own.own_processes().contains(&Pid::this()).then_some(own)
 }

@@ -24,12 +24,13 @@ mod command;
 mod freeze;
 mod start;
 
-pub(super) use start::block_signals;
+pub(super) use start::{block_signals, failure_from_start_error};
 
 use super::Args;
 use super::again::{self, Attempt};
 use super::event_text;
 use super::live_status::LiveStatus;
+use super::mount::Site;
 use super::outcome::FinalState;
 use super::printer::Printer;
 use super::quorum_log::{Claim, LogAccess, LogLocation, OwnedLog};
@@ -114,6 +115,8 @@ struct Session<'a> {
     loss_grace: Duration,
     /// How long the timings allow for stopping.
     stop_time: Duration,
+    /// Where the mount is recorded.
+    site: Site,
     /// Access to the quorum log, if one is configured.
     log: Option<LogAccess>,
     /// The log, once claimed.
@@ -196,7 +199,7 @@ pub(super) fn run(
     let arbiter = setup
         .disk
         .contend(lun, reader, setup.settings, options)
-        .map_err(|error| start::failure_from_start_error(&error))?;
+        .map_err(|error| failure_from_start_error(&error))?;
     let quiet = Output::new(context.global.json, context.global.color);
     let output = std::mem::replace(&mut context.output, quiet);
     let (shown, contends_again) = (Arc::clone(status), args.again);
@@ -214,6 +217,7 @@ pub(super) fn run(
         node,
         loss_grace: setup.loss_grace,
         stop_time: times.stop_time,
+        site: setup.site,
         log: setup.log,
         claimed: None,
         claim_result: None,

@@ -12,7 +12,7 @@ pub(in crate::arbitrate) fn block_signals() -> Result<Signals, Failure> {
     Signals::block().map_err(|errno| cannot_start_error(&errno.to_string()))
 }
 
-pub(super) fn failure_from_start_error(error: &StartError) -> Failure {
+pub(in crate::arbitrate) fn failure_from_start_error(error: &StartError) -> Failure {
     match error {
         StartError::Lock(LockError::Taken { pid, path }) => Failure::new(
             Exit::Conflict,

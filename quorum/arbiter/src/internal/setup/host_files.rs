@@ -4,7 +4,7 @@ use super::{SetupError, unique_name};
 use crate::arbiter::{Settings, runtime_dir, state_dir};
 use quorum_protocol::arbitration::Config;
 use scsi::disk::{AccessMethod, Disk};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Returns an arbiter's settings, without a watchdog.
 ///
@@ -16,11 +16,7 @@ pub fn settings(
     config: Config,
     simulated_host: Option<&Path>,
 ) -> Result<Settings, SetupError> {
-    let (state_dir, runtime_dir) = match simulated_host {
-        None => (state_dir(), runtime_dir()),
-        Some(dir) if disk.paths.iter().all(is_simulated) => (dir.join("state"), dir.join("run")),
-        Some(_) => return Err(SetupError::NotSimulated),
-    };
+    let (state_dir, runtime_dir) = directories(disk, simulated_host)?;
     Ok(Settings {
         config,
         wwid: unique_name(disk),
@@ -29,6 +25,23 @@ pub fn settings(
         runtime_dir,
         watchdog: None,
     })
+}
+
+/// Returns the state directory and the runtime directory.
+///
+/// # Errors
+/// See [`settings`].
+pub fn directories(
+    disk: &Disk,
+    simulated_host: Option<&Path>,
+) -> Result<(PathBuf, PathBuf), SetupError> {
+    match simulated_host {
+        None => Ok((state_dir(), runtime_dir())),
+        Some(dir) if disk.paths.iter().all(is_simulated) => {
+            Ok((dir.join("state"), dir.join("run")))
+        }
+        Some(_) => Err(SetupError::NotSimulated),
+    }
 }
 
 fn is_simulated(path: &scsi::disk::Path) -> bool {

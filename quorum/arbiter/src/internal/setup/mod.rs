@@ -21,7 +21,7 @@ mod tests;
 mod writers;
 
 pub use error::SetupError;
-pub use host_files::settings;
+pub use host_files::{directories, settings};
 pub use identity::{ExpectedDisk, unique_name};
 pub use local_use::LocalUse;
 pub use shared_content::SharedContent;
@@ -145,7 +145,7 @@ impl ReadyDisk {
 }
 
 /// Runs `work` on a thread, which is abandoned if it hangs in the kernel.
-pub(super) fn within<T: Send + 'static>(
+pub fn within<T: Send + 'static>(
     timeout: Duration,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {

@@ -4,6 +4,7 @@
 use super::stack::Block;
 use super::{md, run, zfs};
 use crate::kinds::{Outcome, Trouble};
+use quorum_arbiter::internal::advice::unmount_caution;
 use quorum_core::resource::internal::Source;
 
 /// Removes the mappings of `sources`, from the top down.
@@ -35,7 +36,8 @@ pub(in crate::kinds) fn remove_all(mut left: Vec<Block>) -> Outcome {
         // An agent may have removed it in the meantime.
         if let (Err(why), true) = (removed, block.is_volume()) {
             return Err(Trouble(format!(
-                "{node} is in use on this node ({why}); unmount or close it"
+                "{node} is in use on this node ({why}); unmount or close it; {}",
+                unmount_caution("this node")
             )));
         }
     }

@@ -7,6 +7,7 @@ use super::{Phase, Store, failed_maps, foreign_use, geometry, labels, members};
 use crate::kinds::filesystem::rehearsal::require_driver;
 use crate::kinds::rehearsal::{Finding, Rehearsal, require_tool};
 use crate::kinds::{Outcome, volume_group};
+use quorum_arbiter::internal::advice::unmount_caution;
 use quorum_core::resource::internal::{
     Disk, Mismatch, Source, has_private_disks, records_of, sources_of,
 };
@@ -126,7 +127,8 @@ fn check_device(of: &Rehearsal<'_>, disk: &Disk) -> Result<(), Finding> {
     }
     match foreign_use(&opened.usages, &own).filter(|_| of.is_standby()) {
         Some(usage) => Err(Finding::Doubt(format!(
-            "{usage}, outside the group; end that use"
+            "{usage}, outside the group; end that use; {}",
+            unmount_caution("that node")
         ))),
         None => Ok(()),
     }

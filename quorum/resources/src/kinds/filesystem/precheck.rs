@@ -5,6 +5,7 @@ use super::{FileSystem, Settings, TYPE, lock_device};
 use crate::kinds::data_disks::stack::Block;
 use crate::kinds::data_disks::store::holdings_at;
 use crate::kinds::{Kind, Outcome, Place, Trouble};
+use quorum_arbiter::internal::advice::unmount_caution;
 use quorum_core::resource::internal::Source;
 use std::collections::BTreeSet;
 
@@ -55,8 +56,9 @@ impl FileSystem {
             State::Another(source) => Err(Trouble(format!("{source} is already mounted on {at}"))),
             State::Mounted(_) if self.note.may_have_added_object() => Ok(true),
             State::Mounted(_) => Err(Trouble(format!(
-                "{disk} is already mounted on {at}, but not by this group; unmount it and remove \
-                 it from /etc/fstab"
+                "{disk} is already mounted on {at}, but not by this group; remove it from \
+                 /etc/fstab, and unmount it; {}",
+                unmount_caution("this node")
             ))),
         }
     }

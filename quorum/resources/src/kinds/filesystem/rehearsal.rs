@@ -6,6 +6,7 @@ use super::settings::Location;
 use super::{COMMAND_TIMEOUT, FileSystem, mount};
 use crate::kinds::rehearsal::{Rehearsal, require_tool};
 use crate::kinds::{Outcome, Trouble};
+use quorum_arbiter::internal::advice::unmount_caution;
 
 pub(super) fn rehearse(of: &Rehearsal<'_>) -> Outcome {
     let resource = FileSystem::new(of.place.clone())?;
@@ -23,10 +24,17 @@ pub(super) fn rehearse(of: &Rehearsal<'_>) -> Outcome {
         return Ok(());
     }
     match table.at(&mount::resolve_mount_point(&settings.at)) {
-        Some(other) if other.is_of(&settings.disk) != Some(true) => Err(Trouble(format!(
-            "{} is mounted on {at}; run `umount {at}`, and remove it from /etc/fstab",
-            other.source
-        ))),
+        Some(other) if other.is_of(&settings.disk) != Some(true) => {
+            let source = &other.source;
+            let mut text = format!(
+                "{source} is mounted on {at}; remove it from /etc/fstab, and run `umount {at}`"
+            );
+            // Any block device may be a shared disk.
+            if source.starts_with("/dev/") {
+                text = format!("{text}; {}", unmount_caution("that node"));
+            }
+            Err(Trouble(text))
+        }
         None if settings
             .at
             .symlink_metadata()

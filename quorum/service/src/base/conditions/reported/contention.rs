@@ -3,6 +3,7 @@
 use super::Describe;
 use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
+use quorum_arbiter::internal::advice::unmount_caution;
 use quorum_core::internal::Kind;
 use serde::{Deserialize, Serialize};
 
@@ -74,9 +75,10 @@ impl Describe for Fault {
     fn next_step(&self, node: &str) -> String {
         match self {
             Self::Waits { .. } => format!("inspect it with `qctl disk show` on {node}"),
-            Self::OldWrites { .. } => {
-                format!("if this lasts, end that use of the disk or reboot {node}")
-            }
+            Self::OldWrites { .. } => format!(
+                "if this lasts, end that use of the disk; {}",
+                unmount_caution(node)
+            ),
             Self::TermsEnd => format!("`qctl why disk` on {node} shows the reasons"),
             Self::IsTwin | Self::HasTwin | Self::PeerHasTwin { .. } => String::from(
                 "stop the service on the clone, move its /etc/qctl and /var/lib/qctl aside, and \

@@ -1,0 +1,149 @@
+//! Removes the command and the mount that an earlier `qctl arbitrate` has left on this host.
+//!
+//! The file system is treated as after a loss, because another node may have held the disk since.
+//! This happens before this host registers, so a reserved disk refuses whatever is still written.
+//!
+//! A line that is typed twice is a next start too, so each step needs a lock:
+//!
+//! | step | lock | what it proves |
+//! |---|---|---|
+//! | kill the recorded cgroup | the record's | the `qctl` that started the command is gone |
+//! | shut down and detach | also the nexuses' | the command is gone, and no arbiter is running |
+//!
+//! The first step cannot have the locks of the nexuses, because the old command holds them.
+
+use super::Mount;
+use super::record::{Record, Site};
+use quorum_arbiter::arbiter::internal::lock_nexuses;
+use quorum_arbiter::arbiter::{LockError, now};
+use quorum_arbiter::block::in_use::pids;
+use quorum_arbiter::block::mounts::{Table, other_namespaces};
+use quorum_arbiter::internal::setup::{OPEN_TIMEOUT, within};
+use quorum_arbiter::keeper::Family;
+use scsi::internal::lock_file::{self, Sharing};
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+/// How long the old command and its keeper may take to exit.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Interval between two checks of whether they have exited.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// What a start has found of other arbitrations for its disk.
+#[derive(Default)]
+pub(in crate::arbitrate) struct Leftovers {
+    /// One note for each thing that was removed.
+    pub(in crate::arbitrate) removed: Vec<String>,
+    /// A process that is still running, and whose mount was therefore left alone.
+    pub(in crate::arbitrate) running: Option<u32>,
+}
+
+/// Why an old mount is still there.
+pub(in crate::arbitrate) enum LeftoverError {
+    /// A nexus is still locked.
+    Lock(LockError),
+    /// The kernel has not finished detaching this mount.
+    Hangs(String),
+    /// The record or the mount cannot be inspected.
+    Unknown(io::Error),
+}
+
+impl From<io::Error> for LeftoverError {
+    fn from(error: io::Error) -> Self {
+        Self::Unknown(error)
+    }
+}
+
+impl Leftovers {
+    /// Removes what the records of this site's disk name, unless their processes are running.
+    pub(in crate::arbitrate) fn remove(&mut self, site: &Site) -> Result<(), LeftoverError> {
+        for (path, record) in Record::all_of(site) {
+            match lock_file::try_take(&path, Sharing::Exclusive)? {
+                Some(file) => self.remove_recorded(site, &path, file)?,
+                None => self.running = Some(record.pid),
+            }
+        }
+        Ok(())
+    }
+
+    fn remove_recorded(
+        &mut self,
+        site: &Site,
+        path: &Path,
+        file: File,
+    ) -> Result<(), LeftoverError> {
+        // The record may have changed before it was locked.
+        let Some(record) = Record::read(&file).filter(Record::is_of_this_boot) else {
+            return Ok(fs::remove_file(path)?);
+        };
+        let pid = record.pid;
+        let has_ended = self.end_command(&record);
+        if record.is_mounted()? {
+            let nexuses = [site.nexuses.as_slice(), &record.nexuses].concat();
+            let locks = wait_for(|| lock_nexuses(&site.runtime_dir, &site.wwid, &nexuses))
+                .map_err(LeftoverError::Lock)?;
+            let mount = Mount::left_at(&record.source, &record.at);
+            let (what, path) = (mount.describe(), path.to_owned());
+            let detach = move || {
+                // A thread that hangs keeps the locks.
+                let _locks = (file, locks);
+                if record.is_mounted()? {
+                    // The guards report a file system that outlives its mount.
+                    mount.shut_down_and_detach()?;
+                }
+                fs::remove_file(path)
+            };
+            within(2 * OPEN_TIMEOUT, detach)
+                .ok_or_else(|| LeftoverError::Hangs(what.clone()))??;
+            self.removed.push(format!(
+                "detached {what}, which process {pid} had left mounted; its unsynced data is \
+                 discarded"
+            ));
+        } else if has_ended && !is_out_of_reach(&record)? {
+            fs::remove_file(path)?;
+        }
+        Ok(())
+    }
+
+    /// Kills the recorded cgroup, and returns whether it is gone.
+    fn end_command(&mut self, record: &Record) -> bool {
+        let Some(cgroup) = record.cgroup() else {
+            return true;
+        };
+        let family = Family::new(None, Some(cgroup));
+        let was_running = family.kill() > 0;
+        let has_ended = wait_for(|| family.destroy().then_some(()).ok_or(())).is_ok();
+        if was_running {
+            self.removed.push(format!(
+                "killed the command that process {} had left running",
+                record.pid
+            ));
+        }
+        has_ended
+    }
+}
+
+/// Returns whether the recorded mount may be below another mount or in another namespace. Its
+/// record is then kept for a start that can reach it.
+fn is_out_of_reach(record: &Record) -> io::Result<bool> {
+    let own = Table::own()?;
+    let is_covered = own
+        .iter()
+        .any(|mount| record.matches(mount) && own.at(&record.at) != Some(mount));
+    let mut others = other_namespaces(&pids()).into_iter().map(Table::of);
+    Ok(is_covered || others.any(|table| table.iter().any(|mount| record.matches(mount))))
+}
+
+/// Repeats `attempt` until it succeeds, or until the old command should have exited.
+fn wait_for<T, E>(attempt: impl Fn() -> Result<T, E>) -> Result<T, E> {
+    let deadline = now() + EXIT_TIMEOUT;
+    loop {
+        match attempt() {
+            Err(_) if now() < deadline => std::thread::sleep(POLL_INTERVAL),
+            result => return result,
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! The record of a mount and of its command's cgroup, in the runtime directory. It outlives a
+//! process that is killed, so that the next start can clean up ([`super::leftovers`]).
+//!
+//! Invariant: the process that has made the mount keeps the record locked. Unlike the locks of the
+//! nexuses, this lock is not passed on to the command, so it is free exactly when `qctl` is gone.
+
+use nix::sys::statvfs::{FsFlags, fstatvfs};
+use quorum_arbiter::arbiter::internal::host_file_name;
+use quorum_arbiter::block::mounts::{self, Table};
+use quorum_arbiter::host::boot_id;
+use quorum_arbiter::internal::mount_id::unique_mount_id;
+use quorum_arbiter::internal::pinned::Pinned;
+use quorum_arbiter::keeper::Cgroup;
+use scsi::internal::lock_file::{self, Sharing};
+use serde::{Deserialize, Serialize};
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::fd::AsFd;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The first part of a record's file name.
+const KIND: &str = "mount";
+
+/// Maximum size of a valid record.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// How long another start may keep a record locked while it inspects it.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// An arbitration on this host.
+#[derive(Clone, Debug)]
+pub(in crate::arbitrate) struct Site {
+    /// The directory of its locks.
+    pub(in crate::arbitrate) runtime_dir: PathBuf,
+    /// The unique name of its disk.
+    pub(in crate::arbitrate) wwid: String,
+    /// The names under which it locks its nexuses.
+    pub(in crate::arbitrate) nexuses: Vec<String>,
+}
+
+/// The contents of a record.
+#[derive(Serialize, Deserialize, Debug)]
+pub(super) struct Record {
+    pub(super) pid: u32,
+    boot: String,
+    pub(super) wwid: String,
+    pub(super) nexuses: Vec<String>,
+    /// The block device, without links.
+    pub(super) source: PathBuf,
+    /// The mount point, without links.
+    pub(super) at: PathBuf,
+    mount: MountId,
+    cgroup: Option<CgroupId>,
+}
+
+#[derive(Serialize, Deserialize, Debug)]
+struct MountId {
+    /// The ID in `mountinfo`, which the kernel gives to the next mount once this one is gone.
+    id: u64,
+    unique_id: Option<u64>,
+    /// The file system's device number.
+    file_system: u64,
+}
+
+#[derive(Serialize, Deserialize, Debug)]
+struct CgroupId {
+    directory: PathBuf,
+    /// The directory's inode number, which differs for a later cgroup of the same name.
+    id: u64,
+}
+
+impl Record {
+    /// Returns the valid records of a disk, with their files.
+    pub(super) fn all_of(site: &Site) -> Vec<(PathBuf, Self)> {
+        let prefix = format!("{KIND}+");
+        let entries = fs::read_dir(&site.runtime_dir).into_iter().flatten();
+        entries
+            .flatten()
+            .filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix))
+            .filter_map(|entry| Some((entry.path(), Self::read(&File::open(entry.path()).ok()?)?)))
+            .filter(|(_, record)| record.wwid == site.wwid)
+            .collect()
+    }
+
+    pub(super) fn read(file: &File) -> Option<Self> {
+        serde_json::from_str(&io::read_to_string(file.take(FILE_BYTES_MAX)).ok()?).ok()
+    }
+
+    /// Returns whether the record's IDs have a meaning in this boot.
+    pub(super) fn is_of_this_boot(&self) -> bool {
+        boot_id().is_ok_and(|boot| boot == self.boot)
+    }
+
+    /// Returns the command's cgroup, if it still exists.
+    pub(super) fn cgroup(&self) -> Option<Cgroup> {
+        let CgroupId { directory, id } = self.cgroup.as_ref()?;
+        (fs::metadata(directory).ok()?.ino() == *id).then(|| Cgroup::at(directory.clone()))
+    }
+
+    /// Returns whether the mount point still leads to the recorded mount.
+    pub(super) fn is_mounted(&self) -> io::Result<bool> {
+        if !Table::own()?
+            .at(&self.at)
+            .is_some_and(|it| self.matches(it))
+        {
+            return Ok(false);
+        }
+        let root = Pinned::open(&self.at)?;
+        if let Some((recorded, found)) = self.mount.unique_id.zip(unique_mount_id(root.as_fd())) {
+            return Ok(recorded == found);
+        }
+        // An operator's mount in the same place may have the same ID, but rarely has these flags.
+        let flags = fstatvfs(&root)?.flags();
+        Ok(flags.contains(FsFlags::ST_NODEV | FsFlags::ST_NOSUID))
+    }
+
+    /// Returns whether a line of a mount table may be the recorded mount.
+    pub(super) fn matches(&self, mount: &mounts::Mount) -> bool {
+        (mount.id, mount.file_system) == (self.mount.id, self.mount.file_system)
+    }
+}
+
+/// This process's record. Dropping it leaves the file to the next start.
+#[derive(Debug)]
+pub(super) struct RecordFile {
+    path: PathBuf,
+    file: File,
+    record: Record,
+}
+
+impl RecordFile {
+    /// Records the mount of `source` that this process has just made at `at`.
+    pub(super) fn create(site: &Site, source: &Path, at: &Path) -> io::Result<Self> {
+        let table = Table::own()?;
+        let mount = table.at(at).ok_or(io::ErrorKind::NotFound)?;
+        let record = Record {
+            pid: std::process::id(),
+            boot: boot_id()?,
+            wwid: site.wwid.clone(),
+            nexuses: site.nexuses.clone(),
+            source: source.canonicalize()?,
+            at: at.to_owned(),
+            mount: MountId {
+                id: mount.id,
+                unique_id: unique_mount_id(Pinned::open(at)?.as_fd()),
+                file_system: mount.file_system,
+            },
+            cgroup: None,
+        };
+        // No other process on this host arbitrates over that nexus.
+        let nexus = site.nexuses.first().map_or("", String::as_str);
+        let name = host_file_name(KIND, &[&site.wwid, nexus]);
+        let path = site.runtime_dir.join(name);
+        let file = lock_file::take(&path, Sharing::Exclusive, LOCK_TIMEOUT)?;
+        file.set_len(0)?;
+        let created = Self { path, file, record };
+        created.write().map(|()| created)
+    }
+
+    /// Adds the cgroup in which the command is about to start.
+    pub(super) fn add_cgroup(&mut self, cgroup: &Cgroup) -> io::Result<()> {
+        let directory = cgroup.directory().to_owned();
+        let id = fs::metadata(&directory)?.ino();
+        self.record.cgroup = Some(CgroupId { directory, id });
+        self.write()
+    }
+
+    /// Removes the record of a mount that is gone.
+    pub(super) fn remove(self) {
+        let _the_next_start_tries_again = fs::remove_file(&self.path);
+    }
+
+    /// Overwrites the file in one call. A record only grows, and need not survive its boot.
+    fn write(&self) -> io::Result<()> {
+        self.file
+            .write_all_at(&serde_json::to_vec(&self.record)?, 0)
+    }
+}
