@@ -1,0 +1,96 @@
+"""The scenarios of mount-lab."""
+
+import struct
+from collections.abc import Callable
+
+from contenders import PATIENCE_S, Contenders
+from guests import Host
+from lab import expect, say, until
+
+
+def begin(lab: Contenders, disk: str) -> tuple[Host, Host]:
+    """Returns an owner that writes, and a standby."""
+    owner, standby = lab.nodes
+    lab.use(disk, disk)
+    lab.start(owner)
+    lab.until_writes(owner)
+    lab.start(standby)
+    until("a standby", lambda: " waiting " in lab.timeline(standby), PATIENCE_S, 2)
+    expect("failed to flush" not in lab.timeline(standby), "a standby reports lost writes")
+    return owner, standby
+
+
+def has_queued_writes(node: Host) -> bool:
+    """Looks for a blocked writer, because the kernel does not count what multipath has queued."""
+    return "State:\tD" in node.sh("cat /proc/[0-9]*/status 2>/dev/null | grep ^State")
+
+
+def clean_stop(lab: Contenders) -> None:
+    """The owner loses its SAN, and its successor is stopped before the queued writes arrive."""
+    first, second = begin(lab, "/dev/mapper/lun1")
+    lab.set_cables(first, False)
+    lab.until_writes(second, rows=15)
+    until("failed paths", lambda: not lab.transport.live_paths(first), PATIENCE_S, 2)
+    expect(has_queued_writes(first), "no write is queued")
+    lab.stop(second)
+    lab.set_cables(first, True)
+    lab.until_writes(first)
+    lab.stop(first)
+    lab.until_connected()
+
+
+def restart_after_kill(lab: Contenders, node: Host) -> None:
+    node.sh("cp /run/descendant /run/orphan")
+    lab.start(node)
+    lab.until_writes(node)
+    expect(not lab.runs(node, "orphan"), "a process of the old command is still running")
+    expect("had left mounted" in lab.timeline(node), "the old mount is not reported")
+
+
+def killed(lab: Contenders) -> None:
+    """qctl is killed, and starts again after its successor has written and was stopped."""
+    first, second = begin(lab, "/dev/mapper/lun2")
+    said = first.run(f"{lab.line(first, '')}; echo status $?")
+    expect("status 107" in said and "umount" not in said, f"the same line again prints: {said}")
+    lab.until_writes(first)
+    say("  a line that is typed twice leaves the owner alone")
+    lab.kill(first)
+    lab.until_writes(second, rows=15)
+    lab.stop(second)
+    restart_after_kill(lab, first)
+    lab.stop(first)
+    first.sh(f"/sbin/e2fsck -fn {lab.device}")
+
+
+def partition(lab: Contenders) -> None:
+    """The disk is a multipath map with two partitions, which kpartx has mapped."""
+    node, disk = lab.nodes[0], "/dev/mapper/lun3"
+    entries = [struct.pack("<4xB3xII", 0x83, start, 65536) for start in (2048, 67584)]
+    table = "".join(f"\\{byte:03o}" for byte in b"".join(entries).ljust(64, b"\0") + b"\x55\xaa")
+    node.sh(f"""
+        printf '{table}' | dd of={disk} bs=1 seek=446 conv=fsync
+        kpartx -as -p -part {disk}
+    """)
+    lab.use(disk, f"{disk}-part1")
+    for device in disk, f"{disk}-part2":
+        plan = node.sh(f"qctl log create {device} --dry-run")
+        expect("in use" not in plan, f"{device} counts as used: {plan}")
+
+    node.sh(f"mkdir -p /mnt; mount -t ext4 {lab.device} /mnt")
+    said = node.run(f"{lab.line(node, '')}; echo status $?")
+    expect("status 107" in said and "mounted on /mnt" in said, f"a mount is overlooked: {said}")
+    node.sh("umount /mnt")
+    say("  the partitions are a use only while they are mounted")
+
+    lab.start(node, "--wait")
+    lab.until_writes(node)
+    lab.kill(node)
+    restart_after_kill(lab, node)
+    lab.stop(node)
+
+
+SCENARIOS: dict[str, Callable[[Contenders], None]] = {
+    "partition": partition,
+    "killed": killed,
+    "clean-stop": clean_stop,
+}
