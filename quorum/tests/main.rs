@@ -9,6 +9,7 @@ mod handlers;
 mod kinds;
 mod kinds_disk;
 mod kinds_unit;
+mod one_constructor;
 mod released;
 mod service;
 mod sources;

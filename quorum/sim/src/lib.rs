@@ -7,6 +7,7 @@
 //! | a host: its machine, incarnation, pauses and lateness | [`host`] |
 //! | a clock that may drift or stop | [`clock`] |
 //! | a network with loss, delay, duplication and one-way cuts | [`network`] |
+//! | the faults of a storage network: paths, pauses, queued writes | `san` |
 //! | the fault phase and the recovery phase | [`phases`] |
 //! | seeded random numbers | [`rng`] |
 //!
@@ -33,7 +34,9 @@ pub mod host;
 pub mod network;
 pub mod phases;
 pub mod rng;
+mod san;
 pub mod schedule;
+mod term;
 #[cfg(feature = "script")]
 pub mod typed;
 

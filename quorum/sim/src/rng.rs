@@ -1,5 +1,7 @@
 //! Random numbers from one seed (SplitMix64): the same seed gives the same schedule.
 
+use std::time::Duration;
+
 /// A stream of random numbers; its state is the seed.
 #[derive(Clone, Debug)]
 pub struct Rng(pub u64);
@@ -22,5 +24,16 @@ impl Rng {
     /// Returns true with a probability of `per_mille` per thousand.
     pub fn chance(&mut self, per_mille: u64) -> bool {
         self.below(1000) < per_mille
+    }
+
+    /// Returns one of `choices`, which must not be empty.
+    pub(crate) fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        let at = usize::try_from(self.below(choices.len() as u64));
+        choices[at.unwrap_or(0)]
+    }
+
+    /// Returns a random duration below `longest`.
+    pub(crate) fn up_to(&mut self, longest: Duration) -> Duration {
+        longest.mul_f64(self.below(1000) as f64 / 1000.0)
     }
 }

@@ -1,27 +1,15 @@
 //! Repeats a command that the disk was too busy to execute, as the kernel does for ordinary I/O.
 //!
-//! Invariant: all tries end within the command's timeout, so to the caller they are one slow
-//! command. An unknown outcome is never repeated.
+//! [`super::transient`] has the rules. This module waits between the tries.
 
 #![expect(clippy::disallowed_methods, reason = "a busy disk needs real time")]
 
-use crate::reservation::{Answer, Exchange, Refusal, Verb};
+pub use super::transient::is_busy;
+
+use super::transient::{Transient, Tries};
+use crate::reservation::{Answer, Exchange, Verb};
 use crate::reservations::Reservations;
-use crate::wire::status::Status;
 use std::time::{Duration, Instant};
-
-/// The first and the longest pause between two tries.
-const PAUSE_MIN: Duration = Duration::from_millis(1);
-const PAUSE_MAX: Duration = Duration::from_millis(32);
-
-/// The NVMe status Command Interrupted.
-const NVME_INTERRUPTED: u16 = 0x021;
-
-/// Returns whether the status means "not executed, try again" (SAM-5 5.3.1).
-#[must_use]
-pub const fn is_busy(status: Status) -> bool {
-    matches!(status, Status::BUSY | Status::TASK_SET_FULL)
-}
 
 /// Calls `send` with the remaining time until its result is final. `may_repeat` is asked
 /// immediately before each further try.
@@ -31,19 +19,17 @@ pub fn repeat<T>(
     was_busy: impl Fn(&T) -> bool,
     may_repeat: impl Fn() -> bool,
 ) -> T {
-    let (began, mut left, mut pause) = (Instant::now(), timeout, PAUSE_MIN);
+    let (began, mut left, mut tries) = (Instant::now(), timeout, Tries::within(timeout));
     loop {
         let result = send(left);
         if !was_busy(&result) {
             return result;
         }
-        std::thread::sleep(pause.min(timeout / 8));
-        pause = (pause * 2).min(PAUSE_MAX);
+        std::thread::sleep(tries.next_pause());
         let is_allowed = may_repeat();
-        left = timeout.saturating_sub(began.elapsed());
-        // A try with little time would turn a certain refusal into an unknown outcome.
-        if !is_allowed || left <= timeout / 3 {
-            return result;
+        match tries.time_left(began.elapsed()) {
+            Some(time) if is_allowed => left = time,
+            Some(_) | None => return result,
         }
     }
 }
@@ -61,10 +47,7 @@ pub fn perform(
         attentions.extend(exchange.attentions);
         exchange.answer
     };
-    let was_busy = |answer: &Answer| {
-        matches!(answer, Answer::Refused(Refusal::Status(status)) if is_busy(Status(*status)))
-            || *answer == Answer::Refused(Refusal::Nvme(NVME_INTERRUPTED))
-    };
+    let was_busy = |answer: &Answer| Transient::of(verb, answer) == Some(Transient::Busy);
     let answer = repeat(timeout, send, was_busy, may_repeat);
     Exchange { answer, attentions }
 }
@@ -75,6 +58,7 @@ mod tests {
     use crate::device::DeviceError;
     use crate::device::scripted::{ScriptedDevice, ScriptedReply};
     use crate::reservations::OverDevice;
+    use crate::wire::status::Status;
 
     #[test]
     fn only_a_busy_command_is_repeated_and_only_while_that_is_allowed() {

@@ -22,6 +22,7 @@ pub mod registration;
 mod sending;
 #[cfg(feature = "initiator")]
 pub mod session_lock;
+pub mod transient;
 pub mod write_probe;
 
 pub use crate::compat::texts::{is_held_by_lvm, unopened_paths};

@@ -101,3 +101,17 @@ pub fn end_term(arbiter: &Arbiter) {
     arbiter.requests.end_term.store(true, Ordering::Release);
     arbiter.alarm.ring();
 }
+
+/// Returns whether the arbiter has stopped with its reservation in place, because of
+/// [`ContendOptions::keeps_disk_closed`]. Its last notice is then a release that is not confirmed.
+#[must_use]
+pub fn has_kept_disk_closed(arbiter: &Arbiter) -> bool {
+    arbiter.has_kept_closed.load(Ordering::Acquire)
+}
+
+/// Returns whether this term could resume after a pause of the disk that began now. It cannot while
+/// a REGISTER that was never answered could make a rival's term invisible.
+#[must_use]
+pub fn can_outlast_pause(ownership: &Ownership) -> bool {
+    ownership.state().can_outlast_pause
+}

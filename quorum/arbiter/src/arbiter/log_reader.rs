@@ -11,7 +11,8 @@
 use super::alarm::Alarm;
 use qlog::internal::MarkWatch;
 use qlog::{Parked, Root};
-use quorum_protocol::arbitration::{CommandId, Input, ParkedMark};
+use quorum_protocol::arbitration::internal::{LogQuery, Message};
+use quorum_protocol::arbitration::{Input, ParkedMark};
 use scsi::reservation::Key;
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, SyncSender, sync_channel};
@@ -67,15 +68,6 @@ impl<S: qlog::Storage> QuorumLog for S {
 /// superblock.
 pub(super) type ClaimedIncarnation = Arc<Mutex<Option<u64>>>;
 
-/// A query from the driver.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum LogQuery {
-    Mark(CommandId),
-    /// A periodic look for the marker, which will probably find none.
-    Poll(CommandId),
-    Epoch(CommandId),
-}
-
 /// The driver's handle to the log reader.
 pub(super) struct LogReader {
     queries: SyncSender<LogQuery>,
@@ -89,7 +81,7 @@ impl LogReader {
     pub(super) fn start(
         log: Box<dyn QuorumLog>,
         claimed: ClaimedIncarnation,
-        answers: Sender<Input>,
+        answers: Sender<Message>,
         alarm: Arc<Alarm>,
     ) -> io::Result<Self> {
         let (queries, queries_in) = sync_channel(QUERIES_MAX);
@@ -110,7 +102,7 @@ fn serve_queries(
     mut log: Box<dyn QuorumLog>,
     claimed: &ClaimedIncarnation,
     queries_in: &Receiver<LogQuery>,
-    answers: &Sender<Input>,
+    answers: &Sender<Message>,
     alarm: &Alarm,
 ) {
     let mut watch = MarkWatch::default();
@@ -135,7 +127,7 @@ fn serve_queries(
             }
         };
         let has_to_wait = matches!(answer, Input::Mark { mark: None, .. });
-        if answers.send(answer).is_err() {
+        if answers.send(Message::LogReply(answer)).is_err() {
             return;
         }
         alarm.ring();

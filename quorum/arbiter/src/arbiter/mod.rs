@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!                    ┌────────────── one process ───────────────────────────────────────┐
-//!   service ─feed()─►│ driver: owns the machine ──verbs──► one thread per path ──► disk │
+//!   service ─feed()─►│ driver: owns the control ──verbs──► one thread per path ──► disk │
 //!       ▲            │    │ proved until          ◄─responses──┘                        │
 //!       │            │    ▼                                                             │
 //!   Ownership ◄──────│ self-stop timer: fences at that time, even if all else hangs     │
@@ -56,6 +56,7 @@ mod notice_text;
 mod ownership;
 mod path;
 mod path_watcher;
+mod requests;
 mod self_stop;
 mod serial_worker;
 mod serials;
@@ -78,16 +79,16 @@ use crate::host::realtime::STACK_BYTES;
 use crate::host::watchdog;
 use crate::lun::Lun;
 use alarm::Alarm;
-use driver::{Driver, Inbox, Requests, State};
+use driver::{Driver, Inbox};
 use lineage_file::LineageFile;
 use lock::NexusLocks;
 use log_reader::{ClaimedIncarnation, LogReader};
 use path::Path;
 use quorum_protocol::arbitration::internal::{
-    PathTraits, PauseGuards, check_times, expect_old_writes, outlast_pauses, set_lineage,
-    set_path_traits,
+    Control, InternalGuards, PathTraits, Setup, check_times,
 };
-use quorum_protocol::arbitration::{Arbitration, Config, KeyMarks, PathId, Stopped};
+use quorum_protocol::arbitration::{Config, KeyMarks, PathId, Stopped};
+use requests::Requests;
 use scsi::disk::Disk;
 use scsi::reservations::{Companion, Reservations};
 use self_stop::SharedTerm;
@@ -96,7 +97,7 @@ use serials::Serials;
 use stall::StallWatch;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::channel;
 use std::sync::{Arc, PoisonError};
 use std::thread::JoinHandle;
@@ -150,6 +151,7 @@ pub struct Arbiter {
     locks: Arc<NexusLocks>,
     scheduling: Scheduling,
     log_paths: Arc<LogPaths>,
+    has_kept_closed: Arc<AtomicBool>,
     driver: Option<JoinHandle<Option<Stopped>>>,
     timer: Option<JoinHandle<()>>,
 }
@@ -169,10 +171,13 @@ pub struct ContendOptions {
     /// Whether a term may resume, with a new [`Ownership`], after its proof has expired. The caller
     /// must freeze its work meanwhile, and limit that with [`internal::end_term`].
     pub outlasts_pauses: bool,
+    /// Whether [`Arbiter::release`] leaves a disk reserved that was reserved when this node took
+    /// it. [`internal::has_kept_disk_closed`] says whether it has.
+    pub keeps_disk_closed: bool,
 }
 
 /// What is known about the host's use of a disk before an arbiter starts.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 struct HostFacts {
     traits: PathTraits,
     /// Whether the host may still have writes from an earlier term.
@@ -258,7 +263,11 @@ impl Arbiter {
     ) -> Result<Self, StartError> {
         let contend = ContendOptions {
             in_line: true,
-            ..ContendOptions::default()
+            asks_first: false,
+            marks: None,
+            scheduling: Scheduling::default(),
+            outlasts_pauses: false,
+            keeps_disk_closed: false,
         };
         Self::start_with_options(paths, Some(log), settings, contend)
     }
@@ -270,9 +279,16 @@ impl Arbiter {
         settings: Settings,
         contend: ContendOptions,
     ) -> Result<Self, StartError> {
-        Self::launch(paths, log, settings, contend, HostFacts::default(), || {
-            Ok(())
-        })
+        // The caller has chosen the paths, and guarantees that the host has no old writes.
+        let host = HostFacts {
+            traits: PathTraits {
+                may_grow: false,
+                confuses_sessions: false,
+            },
+            has_old_writes: false,
+            follows_old_version: false,
+        };
+        Self::launch(paths, log, settings, contend, host, || Ok(()))
     }
 
     /// Starts the arbiter, unless `check` fails. That runs once the nexuses are locked.
@@ -328,17 +344,17 @@ impl Arbiter {
         let memory = scheduling.apply_to_process();
         memory.unwrap_or_else(|refused| notices.emit(refused));
 
-        let (done_in, done) = channel();
+        let (results_in, results) = channel();
         let (serials_in, serials) = channel();
         let paths = (0..config.paths)
             .zip(paths)
             .map(|(id, verbs)| {
-                let (done, alarm, setup) = (
-                    done_in.clone(),
+                let (results, alarm, setup) = (
+                    results_in.clone(),
                     Arc::clone(&alarm),
                     Arc::clone(&thread_setup),
                 );
-                Path::start(PathId(id), verbs, setup, done, alarm)
+                Path::start(PathId(id), verbs, setup, results, alarm)
             })
             .collect::<Result<Vec<_>, _>>()?;
         let store = Serials::new(&settings.state_dir, cluster, node, &settings.wwid);
@@ -350,13 +366,12 @@ impl Arbiter {
             Arc::clone(&alarm),
         )?;
         let claimed = ClaimedIncarnation::default();
-        let (log_replies_in, log_replies) = channel();
         let log_reader = log
             .map(|log| {
                 LogReader::start(
                     log,
                     Arc::clone(&claimed),
-                    log_replies_in,
+                    results_in.clone(),
                     Arc::clone(&alarm),
                 )
             })
@@ -367,27 +382,23 @@ impl Arbiter {
             Arc::clone(&alarm),
             scheduling,
         )?;
-        let mut machine = Arbitration::new(config);
-        if contend.outlasts_pauses {
-            outlast_pauses(&mut machine, PauseGuards::ALL_ON);
-        }
-        set_path_traits(&mut machine, host.traits);
-        set_lineage(&mut machine, lineage_file.stored.clone());
-        if host.has_old_writes {
-            expect_old_writes(&mut machine);
-        }
-        if contend.in_line {
-            machine.stand_in_line();
-        }
-        if contend.asks_first {
-            machine.ask_first();
-        }
-        if let Some(marks) = contend.marks {
-            machine.set_marks(marks);
-        }
+        let (control, machine) = Control::new(Setup {
+            config,
+            path_traits: host.traits,
+            lineage: Some(lineage_file.stored.clone()),
+            has_old_writes: host.has_old_writes,
+            stands_in_line: contend.in_line,
+            asks_first: contend.asks_first,
+            marks: contend.marks,
+            outlasts_pauses: contend.outlasts_pauses,
+            keeps_disk_closed: contend.keeps_disk_closed,
+            shortens_hand_over: true,
+            guards: InternalGuards::ALL_ON,
+        });
+        let has_kept_closed = Arc::new(AtomicBool::new(false));
         let driver = Driver {
+            control,
             machine,
-            times,
             paths,
             log_paths: Arc::clone(&log_paths),
             thread_setup,
@@ -395,10 +406,9 @@ impl Arbiter {
             lineage_file,
             log_reader,
             inbox: Inbox {
-                done,
-                done_in,
+                results,
+                results_in,
                 serials,
-                log_replies,
             },
             alarm: Arc::clone(&alarm),
             requests: Arc::clone(&requests),
@@ -406,8 +416,7 @@ impl Arbiter {
             notices: notices.clone(),
             watchdog: watchdog.clone(),
             stalls: StallWatch::new(times.lateness),
-            outlasts_pauses: contend.outlasts_pauses,
-            state: State::default(),
+            has_kept_closed: Arc::clone(&has_kept_closed),
         };
         let mut arbiter = Self {
             requests,
@@ -419,6 +428,7 @@ impl Arbiter {
             locks,
             scheduling,
             log_paths,
+            has_kept_closed,
             driver: None,
             timer: Some(timer),
         };
@@ -449,7 +459,9 @@ impl Arbiter {
     /// Releases the disk and unregisters, or stops contending. Never blocks; a notice reports
     /// completion.
     ///
-    /// All writers must have stopped first, because this call revokes ownership immediately.
+    /// All writers must have stopped first, because this call revokes ownership immediately. A
+    /// released disk admits every host, including one that has lost it with writes still queued. If
+    /// this node took the disk from another that may still run, use [`Self::park`] instead.
     pub fn release(&self) {
         if let Some(ownership) = self.term.latest_ownership() {
             ownership.revoke();

@@ -10,6 +10,8 @@ use super::ownership::Ownership;
 use super::urgent::Scheduling;
 use crate::host::now;
 use crate::host::realtime::STACK_BYTES;
+use quorum_protocol::Instant;
+use quorum_protocol::arbitration::internal::{TermState, Terms};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -42,12 +44,6 @@ impl SharedTerm {
         self.lock().present.clone()
     }
 
-    /// Starts a new term.
-    pub(super) fn begin(&self, ownership: Ownership) {
-        self.lock().present = Some(ownership);
-        self.alarm.ring();
-    }
-
     /// Wakes the self-stop timer after disk ownership was extended or revoked.
     pub(super) fn wake_timer(&self) {
         self.alarm.ring();
@@ -66,6 +62,20 @@ impl SharedTerm {
 
     fn lock(&self) -> MutexGuard<'_, TermSlot> {
         self.slot.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Terms for &SharedTerm {
+    fn begin(&mut self, term: TermState) {
+        let mut slot = self.lock();
+        let number = slot.present.as_ref().map_or(0, Ownership::term) + 1;
+        slot.present = Some(Ownership::new(number, term));
+        drop(slot);
+        self.alarm.ring();
+    }
+
+    fn update<T>(&mut self, act: impl FnOnce(&mut TermState, Instant) -> T) -> Option<T> {
+        Some(self.latest_ownership()?.update(act))
     }
 }
 
@@ -100,11 +110,11 @@ fn run_timer(term: &SharedTerm, notices: &Notices, defender: &Alarm) {
         if ended {
             return;
         }
-        let deadline = present.as_ref().and_then(Ownership::deadline);
+        let deadline = present.as_ref().and_then(|it| it.state().deadline());
         term.alarm.wait(deadline);
         let at = now();
         if let (Some(present), Some(deadline)) = (present, deadline)
-            && present.expire(at)
+            && present.update(TermState::expire)
         {
             let late_by = at.saturating_since(deadline);
             notices.emit(ArbiterEvent::SelfStopTimer { late_by });
@@ -118,8 +128,8 @@ mod tests {
     use super::{SharedTerm, start};
     use crate::arbiter::alarm::Alarm;
     use crate::arbiter::notice::{ArbiterEvent, Notices};
-    use crate::arbiter::ownership::Ownership;
-    use crate::host::now;
+    use crate::arbiter::ownership::tests::term_lasting;
+    use quorum_protocol::arbitration::internal::Terms as _;
     use std::sync::Arc;
     use std::time::Duration;
 
@@ -135,8 +145,8 @@ mod tests {
             Default::default(),
         )
         .unwrap();
-        let ownership = Ownership::new(1, None, now() + Duration::from_millis(20));
-        term.begin(ownership.clone());
+        (&*term).begin(term_lasting(Duration::from_millis(20)));
+        let ownership = term.latest_ownership().unwrap();
         let event = notices.next().unwrap().what;
         assert!(
             matches!(event, ArbiterEvent::SelfStopTimer { .. }),
@@ -154,8 +164,8 @@ mod tests {
         let notices = Notices::new();
         let defender = Arc::new(Alarm::new().unwrap());
         let timer = start(Arc::clone(&term), notices, defender, Default::default()).unwrap();
-        let ownership = Ownership::new(1, None, now() + Duration::from_secs(3600));
-        term.begin(ownership.clone());
+        (&*term).begin(term_lasting(Duration::from_secs(3600)));
+        let ownership = term.latest_ownership().unwrap();
         term.end();
         assert!(ownership.check().is_err());
         timer.join().unwrap();

@@ -5,7 +5,7 @@
 //! (`SDEV_UA=POWER_ON_RESET_OCCURRED`).
 
 use super::alarm::Alarm;
-use super::driver::Requests;
+use super::requests::Requests;
 use crate::host::netlink;
 use crate::host::realtime::{STACK_BYTES, make_thread_urgent, throttle_if_busy};
 use nix::errno::Errno;

@@ -115,8 +115,12 @@ impl Candidate {
         let lun = lun_of(ready.disk(), self.times().command_bound)?;
         let contents = self.check_contents(&lun)?;
         let contend = ContendOptions {
+            in_line: false,
+            asks_first: false,
+            marks: None,
             scheduling: self.options.scheduling,
-            ..ContendOptions::default()
+            outlasts_pauses: false,
+            keeps_disk_closed: true,
         };
         let (reader, settings) = (log(lun.reader()), self.settings.clone());
         let arbiter = ready.contend(Some(&lun), Some(reader), settings, contend);

@@ -12,13 +12,13 @@ use super::presence::Listing;
 use super::queue::{Queue, Task};
 use super::writer::{Claim, Writer};
 use super::{Error, ErrorKind, Leader, State, lock};
-use crate::arbiter::internal::access_right;
+use crate::arbiter::internal::{access_right, has_kept_disk_closed};
 use crate::arbiter::{Arbiter, ArbiterEvent, Notice, now};
 use crate::internal::threads;
 use quorum_protocol::arbitration::{Event, Stopped};
 use quorum_protocol::internal::outputs::TenancyOutput;
-use quorum_protocol::tenancy::internal::{pause_after, write_failed, write_succeeded};
-use quorum_protocol::tenancy::{Input, LogPlace, Phase, Plan, Tenancy};
+use quorum_protocol::tenancy::internal::{Setup, pause_after, write_failed, write_succeeded};
+use quorum_protocol::tenancy::{Input, LogPlace, Phase, Tenancy};
 use quorum_protocol::{Instant, Machine as _};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex};
@@ -90,13 +90,22 @@ pub(super) fn run<S: State + 'static>(
         candidate.start_arbiter(|log| Box::new(FollowedLog(log, Arc::clone(follower))))?;
     let (inbox, messages) = channel();
     *lock(&candidate.latest_term) = Some(inbox.clone());
-    let mut plan = Plan::new(candidate.times().stop_time);
-    plan.log = Some(LogPlace::OnTheDisk);
+    let setup = Setup {
+        command: false,
+        errand: false,
+        mounts: false,
+        log: Some(LogPlace::OnTheDisk),
+        reads_marks: true,
+        grace: Duration::ZERO,
+        stop_time: candidate.times().stop_time,
+        wait_until: None,
+        freeze_for: None,
+    };
     let mut term = Term {
         candidate,
         campaign,
         arbiter,
-        tenancy: Tenancy::new(plan),
+        tenancy: setup.build(),
         queue: Arc::new(Queue::new()),
         inbox: inbox.clone(),
         listing: Listing::new(candidate),
@@ -295,7 +304,7 @@ impl<S> Term<'_, S> {
                 let is_clean = matches!(
                     why,
                     Stopped::Parked | Stopped::Withdrawn | Stopped::Released { confirmed: true }
-                );
+                ) || has_kept_disk_closed(&self.arbiter);
                 if !is_clean && !handed_over {
                     self.failure.get_or_insert_with(|| Error::from_stop(&why));
                 }

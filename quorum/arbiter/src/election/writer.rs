@@ -8,8 +8,7 @@
 //! Invariants:
 //! * A reply is held back until all records before it are durable.
 //! * A failed write discards the state, which may be ahead of the log.
-//! * A record is written again only if the newly claimed log ends before its LSN. No other node has
-//!   written in between, because the term has continued.
+//! * A record is written again only if the newly claimed log lacks it, which [`Batch`] decides.
 
 use super::callbacks::Timed;
 use super::candidate::Candidate;
@@ -25,6 +24,7 @@ use crate::lun::{Lun, LunStorage};
 use qlog::internal::{Admission, StateReplay, checked_snapshot, confirm, term_of, test_write};
 use qlog::{Cluster, Layout, Log, Lsn, StoreError};
 use quorum_protocol::tenancy::Input;
+use quorum_protocol::tenancy::internal::{Batch, Discontinuity};
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
@@ -48,10 +48,7 @@ pub(super) struct Writer<S> {
     queue: Arc<Queue<S>>,
     term: Sender<Message>,
     open: Option<OpenLog<S>>,
-    /// The applied records that are not acknowledged yet.
-    records: Vec<Vec<u8>>,
-    /// The LSN of the first of `records`, once the log has been claimed.
-    first_lsn: Option<Lsn>,
+    batch: Batch<Vec<u8>>,
     replies: Vec<Reply>,
     seal_at: Option<Instant>,
     /// The failure of a commit that the term has outlasted without learning its outcome.
@@ -68,7 +65,7 @@ struct OpenLog<S> {
 }
 
 impl<S: State> Writer<S> {
-    pub(super) const fn new(
+    pub(super) fn new(
         candidate: Arc<Candidate>,
         lun: Lun,
         contents: Contents,
@@ -82,8 +79,7 @@ impl<S: State> Writer<S> {
             queue,
             term,
             open: None,
-            records: Vec::new(),
-            first_lsn: None,
+            batch: Batch::default(),
             replies: Vec::new(),
             seal_at: None,
             unresolved: None,
@@ -188,21 +184,18 @@ impl<S: State> Writer<S> {
 
     /// Drops the records that a log which ends at `next` already contains.
     fn forget_records_before(&mut self, next: Lsn) -> Result<(), Error> {
-        let first = self.first_lsn.unwrap_or(next);
-        let landed = (0..=self.records.len()).find(|&count| first.0 + count as u64 == next.0);
-        let Some(landed) = landed else {
+        let written = self.batch.take_written(next.0);
+        written.map(drop).map_err(|Discontinuity { expected }| {
+            let first = Lsn(expected);
             let why = format!("the log continues at LSN {next}, but this leader was at {first}");
             let advice = "check that the disk honours flushes and reservations";
-            return Err(Error::new(ErrorKind::BadLog, why).advise(advice));
-        };
-        self.records.drain(..landed);
-        self.first_lsn = Some(next);
-        Ok(())
+            Error::new(ErrorKind::BadLog, why).advise(advice)
+        })
     }
 
     /// Completes a batch that a failed write has interrupted.
     fn resume(&mut self, open: &mut OpenLog<S>) -> Result<(), Error> {
-        for record in &self.records {
+        for record in self.batch.unwritten() {
             open.admission
                 .make_room(&open.log, &open.state, record.len())
                 .map_err(Error::unavailable)?;
@@ -244,7 +237,7 @@ impl<S: State> Writer<S> {
                     }
                     applied => applied.map_err(rejected)?,
                 }
-                self.records.push(record);
+                self.batch.push(record);
                 Ok(())
             });
             self.replies
@@ -255,7 +248,7 @@ impl<S: State> Writer<S> {
             self.candidate.events.emit(Level::Warning, warning);
         }
         let mut last = None;
-        for record in &self.records {
+        for record in self.batch.unwritten() {
             last = Some(open.log.append(record).map_err(Error::unavailable)?);
         }
         if let Some(ticket) = last {
@@ -292,7 +285,7 @@ impl<S: State> Writer<S> {
         open.ownership
             .check_before_write()
             .map_err(Error::not_leader)?;
-        if !self.records.is_empty() {
+        if !self.batch.unwritten().is_empty() {
             self.seal_at = Some(Instant::now() + SEAL_AFTER);
             if std::mem::take(&mut self.has_failed) {
                 self.report(Message::WriteSucceeded);

@@ -5,3 +5,26 @@ mod guards;
 mod script;
 mod single_machine;
 mod twins;
+
+use quorum_core::arbitration::Config;
+use quorum_core::arbitration::internal::{InternalGuards, PathTraits, Setup};
+
+/// Returns a setup without any option, to which a test adds those that it is about.
+const fn plain_setup(config: Config) -> Setup {
+    Setup {
+        config,
+        path_traits: PathTraits {
+            may_grow: false,
+            confuses_sessions: false,
+        },
+        lineage: None,
+        has_old_writes: false,
+        stands_in_line: false,
+        asks_first: false,
+        marks: None,
+        outlasts_pauses: false,
+        keeps_disk_closed: false,
+        shortens_hand_over: true,
+        guards: InternalGuards::ALL_ON,
+    }
+}

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! machine [node=N] [paths=N] [profile=P] [spc2] [wait] [no-preempt] [no-abort]
-//!         [accept-no-aptpl] [evict-foreign] [others-are-down] [log] [no-serials | in-line]
+//!         [accept-no-aptpl] [evict-foreign] [others-are-down] [log] [no-serials] [in-line]
+//!         [keeps-closed] [confuses-sessions]
 //!                starts a machine
 //! caps [no-aptpl] [aptpl-inactive] [no-abort] [no-reset] [no-cts] [host-registration]
 //!      [types="we ..."]
@@ -15,7 +16,6 @@
 //! mark K|none    epoch ours|other    park    release    path N up|down    serials N    feed
 //! handed-over    stalled
 //! write-lost N   drained N   write-conflict N   add-path    reports from the block layer
-//! confuses-sessions   the target is LIO; a key's PORT may be `tpgN`, an iSCSI portal group
 //! writable       prints the paths on which the log may be written
 //! was-reset      the kernel reports a reset
 //! may-take       a machine that is waiting in line starts to contend
@@ -24,11 +24,11 @@
 //! own            takes an idle disk and becomes Owner, without printing the steps
 //! challenge K    challenges the holder K up to the wait, without printing the steps
 //! ```
+//!
+//! With `confuses-sessions` the target is LIO, and a key's PORT may be `tpgN`, a portal group.
 
 use goldenscript::{Argument, Command};
-use quorum_core::arbitration::internal::{
-    PathReport, PathTraits, add_path, report_path, set_path_traits, writable_paths,
-};
+use quorum_core::arbitration::internal::{PathReport, add_path, report_path, writable_paths};
 use quorum_core::arbitration::{
     Arbitration, CommandId, Guards, Input, Output, ParkedMark, PathId, Status,
 };
@@ -60,15 +60,18 @@ pub(crate) struct SingleMachine {
 impl SingleMachine {
     pub(crate) fn begin(command: &Command, guards: Guards) -> Result<(Self, String), String> {
         let (config, rest) = config(command, guards)?;
-        let is_in_line = rest == [Argument::Positional("in-line".into())];
-        let serials = match rest.as_slice() {
-            [] => (1, 1000),
-            _ if is_in_line => (1, 1000),
-            [Argument::Positional(word)] if word == "no-serials" => (0, 0),
-            [unknown, ..] => return Err(format!("unknown argument {unknown}")),
-        };
+        let (mut setup, mut serials) = (super::plain_setup(config), (1, 1000));
+        for argument in rest {
+            match argument.to_string().as_str() {
+                "in-line" => setup.stands_in_line = true,
+                "confuses-sessions" => setup.path_traits.confuses_sessions = true,
+                "keeps-closed" => setup.keeps_disk_closed = true,
+                "no-serials" => serials = (0, 0),
+                unknown => return Err(format!("unknown argument {unknown}")),
+            }
+        }
         let mut alone = Self {
-            machine: Arbitration::new(config),
+            machine: setup.build(),
             now: Instant::ZERO,
             outstanding: BTreeMap::new(),
             last_query: CommandId(0),
@@ -76,9 +79,6 @@ impl SingleMachine {
             generation: 0,
             verbs: BTreeMap::new(),
         };
-        if is_in_line {
-            alone.machine.stand_in_line();
-        }
         let text = alone.handle(Input::Start { serials });
         Ok((alone, text))
     }
@@ -188,14 +188,6 @@ impl SingleMachine {
                 let path = PathId(word()?.parse().map_err(|_| "not a path")?);
                 report_path(&mut self.machine, self.now, path, report);
                 return Ok(self.drain());
-            }
-            "confuses-sessions" => {
-                let traits = PathTraits {
-                    confuses_sessions: true,
-                    ..PathTraits::default()
-                };
-                set_path_traits(&mut self.machine, traits);
-                return Ok(String::new());
             }
             "add-path" => {
                 add_path(&mut self.machine, self.now);

@@ -3,7 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
-use quorum_core::arbitration::internal::{Lineage, expect_old_writes, lineage, set_lineage};
+use quorum_core::arbitration::internal::{Lineage, lineage};
 use quorum_core::arbitration::{
     Arbitration, Config, Input, Mode, NodeNumber, Output, Refused, Status, Stopped,
 };
@@ -95,13 +95,12 @@ impl World {
         let node = NodeNumber(if index == PEER { 2 } else { 1 });
         let mut config = Config::new(Mode::Persistent, "twins", node, times());
         (config.paths, config.policy.wait) = (self.paths, true);
-        let (mut machine, host) = (Arbitration::new(config), &mut self.hosts[index]);
+        let (mut setup, host) = (super::plain_setup(config), &mut self.hosts[index]);
         if self.is_guarded {
-            set_lineage(&mut machine, host.lineage.clone());
-            if host.has_old_writes {
-                expect_old_writes(&mut machine);
-            }
+            (setup.lineage, setup.has_old_writes) =
+                (Some(host.lineage.clone()), host.has_old_writes);
         }
+        let mut machine = setup.build();
         let serials = (self.next_serial, SERIALS_PER_START);
         self.next_serial += SERIALS_PER_START;
         machine.handle(self.now, Input::Start { serials });

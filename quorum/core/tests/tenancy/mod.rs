@@ -12,7 +12,7 @@ mod recovery;
 use goldenscript::{Command, Context};
 use quorum_core::arbitration::Stopped;
 use quorum_core::tenancy::internal::{
-    FreezeInput, freeze_for, handle_freeze, poll_freeze, write_failed, write_succeeded,
+    FreezeInput, Setup, handle_freeze, poll_freeze, write_failed, write_succeeded,
 };
 use quorum_core::tenancy::{DiskAccessRight, Input, LogPlace, Output, Phase, Plan, Tenancy};
 use quorum_core::{Instant, Machine as _};
@@ -33,9 +33,18 @@ struct Harness {
     right: DiskAccessRight,
 }
 
-fn parse_plan(command: &Command) -> Outcome<Plan> {
-    let mut plan = Plan::new(STOP_TIME);
-    plan.grace = Duration::from_secs(10);
+fn parse_plan(command: &Command) -> Outcome<Setup> {
+    let mut plan = Setup {
+        command: false,
+        errand: false,
+        mounts: false,
+        log: None,
+        reads_marks: true,
+        grace: Duration::from_secs(10),
+        stop_time: STOP_TIME,
+        wait_until: None,
+        freeze_for: None,
+    };
     let mut args = command.consume_args();
     while let Some(word) = args.next_pos() {
         match word {
@@ -53,6 +62,8 @@ fn parse_plan(command: &Command) -> Outcome<Plan> {
         Some(other) => return Err(format!("a log at {other}?").into()),
     };
     plan.wait_until = args.take_key("wait").map(at).transpose()?;
+    let limit = args.take_key("freeze-for").map(str::parse).transpose()?;
+    plan.freeze_for = limit.map(Duration::from_millis);
     args.reject_next()?;
     Ok(plan)
 }
@@ -146,13 +157,6 @@ impl Harness {
             "write-succeeded" => {
                 write_succeeded(&mut self.tenancy);
                 Input::Tick
-            }
-            "freeze-for" => {
-                freeze_for(
-                    &mut self.tenancy,
-                    Duration::from_millis(word.ok_or("how long?")?.parse()?),
-                );
-                return Ok(None);
             }
             "resumed" => {
                 self.right = self.proved_right();
@@ -296,9 +300,9 @@ impl goldenscript::Runner for Harness {
 }
 
 impl Harness {
-    fn new_with(plan: Plan) -> Self {
+    fn new_with(setup: Setup) -> Self {
         Self {
-            tenancy: Tenancy::new(plan),
+            tenancy: setup.build(),
             ..Self::new()
         }
     }

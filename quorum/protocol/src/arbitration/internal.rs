@@ -4,9 +4,13 @@
 //! A SCSI-2 reservation belongs to one nexus, so in that mode there is never another path to use.
 
 pub use super::config::check_times;
+pub use super::control::{
+    Control, Extension, LogQuery, Message, Order, Request, Step, TermState, Terms, WriteAccess,
+};
+pub use super::internal_guards::{Guard as InternalGuard, Guards as InternalGuards};
 pub use super::keys::{FIRST_CANARY_SERIAL, is_canary};
 pub use super::lineage::Lineage;
-pub use super::pause_guards::{Guard as PauseGuard, Guards as PauseGuards};
+pub use super::setup::{PathTraits, Setup};
 
 use super::{Arbitration, KeyMarks, Machine, PathId};
 use crate::Instant;
@@ -41,48 +45,12 @@ pub fn writable_paths(machine: &Arbitration) -> Vec<PathId> {
     }
 }
 
-/// What the driver knows about a disk's paths before the start.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub struct PathTraits {
-    /// Whether paths may be added. The reservation type must then admit them from the start.
-    pub may_grow: bool,
-    /// Whether the target takes any session of the holder's iSCSI name and portal group for the
-    /// holder, registered or not. LIO does, because it compares only four bytes of the ISID.
-    pub confuses_sessions: bool,
-}
-
-/// Describes the disk's paths to the machine. Call this before starting.
-pub const fn set_path_traits(machine: &mut Arbitration, traits: PathTraits) {
-    match &mut machine.0 {
-        Machine::Persistent(machine) => machine.set_path_traits(traits),
-        Machine::Spc2(_) => {}
-    }
-}
-
-/// Makes the machine test for a twin if a key outside `lineage` holds the disk under its number.
-/// Call this before starting. SCSI-2 has no keys, so it cannot tell twins on one nexus apart.
-pub fn set_lineage(machine: &mut Arbitration, lineage: Lineage) {
-    match &mut machine.0 {
-        Machine::Persistent(machine) => machine.set_lineage(lineage),
-        Machine::Spc2(_) => {}
-    }
-}
-
 /// Returns what this host's next arbiter must be given. Store it before executing any output.
 #[must_use]
 pub const fn lineage(machine: &Arbitration) -> Option<&Lineage> {
     match &machine.0 {
         Machine::Persistent(machine) => machine.lineage(),
         Machine::Spc2(_) => None,
-    }
-}
-
-/// Declares that the host may still have writes from an earlier term. The machine then stops with
-/// [`super::Refused::CannotRegister`] instead of challenging. Call this before starting.
-pub const fn expect_old_writes(machine: &mut Arbitration) {
-    match &mut machine.0 {
-        Machine::Persistent(machine) => machine.expect_old_writes(),
-        Machine::Spc2(machine) => machine.expect_old_writes(),
     }
 }
 
@@ -94,22 +62,22 @@ pub fn add_path(machine: &mut Arbitration, now: Instant) {
     }
 }
 
-/// Makes the machine take a parked disk with the commands of version 0.1.3, so that a simulation
-/// can mix versions. Call this before starting.
-pub const fn use_long_hand_over(machine: &mut Arbitration) {
-    match &mut machine.0 {
-        Machine::Persistent(machine) => machine.use_long_hand_over(),
-        Machine::Spc2(_) => {}
+/// Returns whether the term would lapse, instead of ending, if the disk paused now.
+#[must_use]
+pub fn can_outlast_pause(machine: &Arbitration) -> bool {
+    match &machine.0 {
+        Machine::Persistent(machine) => machine.can_outlast_pause(),
+        Machine::Spc2(_) => false,
     }
 }
 
-/// Lets an owner's term lapse, instead of ending, when its proof expires. A later
-/// [`super::Output::ProvedUntil`] then shows that no other node has held the disk. The client limits
-/// the lapse with [`end_term`]. Call this before starting. It has no effect in SCSI-2 mode.
-pub fn outlast_pauses(machine: &mut Arbitration, guards: PauseGuards) {
-    match &mut machine.0 {
-        Machine::Persistent(machine) => machine.outlast_pauses(guards),
-        Machine::Spc2(_) => {}
+/// Returns whether the machine has stopped with its reservation in place, because of
+/// [`Setup::keeps_disk_closed`]. It reports that as a release which is not confirmed.
+#[must_use]
+pub const fn has_kept_disk_closed(machine: &Arbitration) -> bool {
+    match &machine.0 {
+        Machine::Persistent(machine) => machine.has_kept_disk_closed(),
+        Machine::Spc2(_) => false,
     }
 }
 

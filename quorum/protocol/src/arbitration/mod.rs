@@ -12,7 +12,9 @@
 //! | a second copy of this node | `persistent::twins`, `persistent::canary_defence` |
 //! | writes of an earlier term | `persistent::old_writes` |
 //! | power loss of the disk | `persistent::power_loss` |
-//! | cleanup after a loss, refusal or release | `persistent::leave` |
+//! | cleanup after a loss, refusal or release; when the disk stays closed | `persistent::leave` |
+//! | a machine's options | `setup` |
+//! | what an arbiter decides around its machine | `control` |
 //!
 //! [`Guard`] lists the safety conditions. `tests/arbitration/guards.rs` and
 //! `quorum/sim/tests/searches/guards.rs` show which script and which checker covers each.
@@ -21,7 +23,7 @@
 //! that replays a counterexample from the model of the first design names the trace. The checkers
 //! in `tests/arbitration` run on these scripts and on random schedules.
 //!
-//! A driver must:
+//! This project's drivers leave the following duties to `control`. Any other driver must:
 //!
 //! * reply to each [`Output::Perform`] exactly once, within its timeout;
 //! * send [`Input::Start`] only when no write from an earlier incarnation of this node is in
@@ -32,16 +34,18 @@
 //! * allow no write before `Held`.
 
 mod config;
+mod control;
 mod dispatch;
 mod event;
 mod event_text;
 mod guards;
 pub mod internal;
+mod internal_guards;
 mod io;
 mod keys;
 mod lineage;
-mod pause_guards;
 mod persistent;
+mod setup;
 mod spc2;
 mod stage;
 mod term;
@@ -99,10 +103,7 @@ impl Arbitration {
     /// If `config` has no path.
     #[must_use]
     pub fn new(config: Config) -> Self {
-        Self(match config.mode {
-            Mode::Persistent => Machine::Persistent(Box::new(Persistent::new(config))),
-            Mode::Spc2 => Machine::Spc2(Box::new(Spc2::new(config))),
-        })
+        setup::Setup::released(config).build()
     }
 
     /// Handles one input. Drain [`Self::poll_output`] afterwards.

@@ -159,6 +159,11 @@ impl Term {
         dispatch.is_enabled(Guard::SelfStop) && dispatch.now >= self.stops_at(dispatch)
     }
 
+    /// Returns whether the proof is still valid, but will not be when the next round is due.
+    pub(super) fn expires_before_next_round(&self, dispatch: &Dispatch) -> bool {
+        !self.is_expired(dispatch) && self.stops_at(dispatch) <= self.next_round_at
+    }
+
     fn stops_at(&self, dispatch: &Dispatch) -> Instant {
         self.proved_at + dispatch.config.times.self_stop
     }

@@ -72,9 +72,13 @@ enum State {
     },
 }
 
-/// Lets the command stay frozen for up to `limit`. Call this before the first input.
-pub const fn freeze_for(tenancy: &mut Tenancy, limit: Duration) {
-    tenancy.freeze.limit = Some(limit);
+impl Freeze {
+    pub(super) fn new(limit: Option<Duration>) -> Self {
+        Self {
+            limit,
+            ..Self::default()
+        }
+    }
 }
 
 /// Handles an input. Set the access right first, and drain both kinds of outputs afterwards.

@@ -3,7 +3,9 @@
 //! It waits for a clean round and claims the log again, which may use another path. If writes keep
 //! failing, it releases the disk, because its defence would keep a healthy node out.
 
-pub use super::freeze::{FreezeInput, FreezeOutput, freeze_for, handle_freeze, poll_freeze};
+pub use super::batch::{Batch, Discontinuity};
+pub use super::freeze::{FreezeInput, FreezeOutput, handle_freeze, poll_freeze};
+pub use super::setup::Setup;
 
 use super::{Phase, Tenancy};
 use crate::Instant;

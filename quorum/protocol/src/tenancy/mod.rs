@@ -14,6 +14,8 @@
 //! | `freeze` | freezing the command during a pause of the disk, and thawing it |
 //! | `shutdown` | release, hand-over by a mark in the log, loss, and giving up after a hang |
 //! | `internal` | failed writes: claiming the log again, or stepping down |
+//! | `batch` | which records a leader writes again after that claim |
+//! | `setup` | a tenancy's options |
 //!
 //! Only the [arbiter's machine](crate::arbitration) decides which node owns the disk. Before each
 //! input, the caller passes in [the right](Tenancy::sees) to use the disk, as reported by the
@@ -27,10 +29,12 @@
 //! * The hand-over mark is sent only by an owner that still holds the disk, and cannot be undone.
 //! * A loss is handled once, and every wait has a timeout.
 
+mod batch;
 mod command;
 mod freeze;
 pub mod internal;
 mod io;
+mod setup;
 mod shutdown;
 mod startup;
 
@@ -126,6 +130,10 @@ impl Tenancy {
     /// Creates the state machine for a node that has not taken the disk yet.
     #[must_use]
     pub fn new(plan: Plan) -> Self {
+        Self::with_freeze_limit(plan, None)
+    }
+
+    fn with_freeze_limit(plan: Plan, limit: Option<Duration>) -> Self {
         Self {
             plan,
             now: Instant::ZERO,
@@ -137,7 +145,7 @@ impl Tenancy {
             mount: MountState::Unmounted,
             log: Log::default(),
             command: Command::default(),
-            freeze: freeze::Freeze::default(),
+            freeze: freeze::Freeze::new(limit),
             give_up_at: None,
             stop_requested: false,
             arbiter_exited: false,

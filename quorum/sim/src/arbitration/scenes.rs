@@ -42,19 +42,13 @@ fn power_cycle(rng: &mut Rng, world: &mut World) {
         // Fail the next REGISTER, which leaves the owner without a registration on the disk.
         node.faults.push(("REGISTER".into(), Fault::NoPath));
     }
-    let verb = *pick(
-        rng,
-        &["REGISTER", "RESERVE", "READ STATE", "RESET", "REPORT"],
-    );
-    let what = *pick(
-        rng,
-        &[
-            TriggeredEvent::Release,
-            TriggeredEvent::Park,
-            TriggeredEvent::Park,
-            TriggeredEvent::Reset,
-        ],
-    );
+    let verb = rng.pick(&["REGISTER", "RESERVE", "READ STATE", "RESET", "REPORT"]);
+    let what = rng.pick(&[
+        TriggeredEvent::Release,
+        TriggeredEvent::Park,
+        TriggeredEvent::Park,
+        TriggeredEvent::Reset,
+    ]);
     world.set_triggered_events(owner, &[(verb, what)]);
     world.record_fault(FaultKind::PowerLoss, 0);
     world.lose_power();
@@ -100,7 +94,7 @@ fn disrupt_spc2_win(rng: &mut Rng, world: &mut World, plan: &Plan) {
     if contenders.is_empty() {
         return;
     }
-    let one = *pick(rng, &contenders);
+    let one = rng.pick(&contenders);
     let times = &plan.times;
     let too_long = TriggeredEvent::Pause(
         times.self_stop + times.challenge_wait.mul_f64(rng.below(600) as f64 / 1000.0),
@@ -109,7 +103,7 @@ fn disrupt_spc2_win(rng: &mut Rng, world: &mut World, plan: &Plan) {
         // The node's newly won ownership expires unnoticed, and its RELEASE is lost. The node is
         // then asked to stop while it may still hold the disk.
         0 => {
-            let verb = *pick(rng, &["REPORT", "TEST"]);
+            let verb = rng.pick(&["REPORT", "TEST"]);
             queue_fault(world, one, "RELEASE", Fault::LoseRequest);
             world
                 .set_triggered_events(one, &[("CLEAR", too_long), (verb, TriggeredEvent::Release)]);
@@ -148,9 +142,4 @@ fn queue_fault(world: &mut World, number: u8, verb: &str, fault: Fault) {
     if let Some(node) = world.node(number) {
         node.faults.push((verb.into(), fault));
     }
-}
-
-fn pick<'a, T>(rng: &mut Rng, of: &'a [T]) -> &'a T {
-    let at = usize::try_from(rng.below(of.len() as u64)).unwrap_or(0);
-    &of[at]
 }

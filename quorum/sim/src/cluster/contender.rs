@@ -5,6 +5,7 @@ use super::World;
 use super::step::Step;
 use crate::arbitration::disk::Nexus;
 use quorum_core::Instant;
+use quorum_core::arbitration::internal::{InternalGuards, PathTraits, Setup};
 use quorum_core::arbitration::{
     Arbitration, CommandId, Config, Event, Input, KeyMarks, NodeNumber, Output, Stopped,
 };
@@ -118,14 +119,23 @@ impl World {
         slots.terms += 1;
         let (term, serials) = (slots.terms, slots.allocate_serials());
         config.policy.accept_no_aptpl = self.disks[disk].lacks_aptpl;
-        let mut machine = Arbitration::new(config);
-        if in_line {
-            machine.stand_in_line();
-        }
-        if asks_first {
-            machine.ask_first();
-        }
-        machine.set_marks(marks);
+        let setup = Setup {
+            config,
+            path_traits: PathTraits {
+                may_grow: false,
+                confuses_sessions: false,
+            },
+            lineage: None,
+            has_old_writes: false,
+            stands_in_line: in_line,
+            asks_first,
+            marks: Some(marks),
+            outlasts_pauses: false,
+            keeps_disk_closed: false,
+            shortens_hand_over: true,
+            guards: InternalGuards::ALL_ON,
+        };
+        let machine = setup.build();
         if let Some(one) = self.slot(number, slot) {
             (one.machine, one.fed_at, one.term) = (Some(machine), now, term);
         }

@@ -3,7 +3,7 @@
 mod world;
 
 use quorum_core::arbitration::PathId;
-use quorum_core::arbitration::internal::{PauseGuard as Guard, PauseGuards as Guards};
+use quorum_core::arbitration::internal::{InternalGuard as Guard, InternalGuards as Guards};
 use quorum_sim::disk::{Disk, MissingFeatures};
 use scsi::logical_unit::Behaviour;
 use scsi::reservation::Verb;
@@ -138,6 +138,11 @@ fn takeover_is_not_deferred_without_a_pause() {
 fn each_guard_is_needed() {
     for &guard in Guard::ALL {
         let holds = match guard {
+            Guard::DiskStaysClosed
+            | Guard::TransitionIsRepeated
+            | Guard::LastRoundIsRepeated
+            | Guard::ProtectionReturns
+            | Guard::WitnessHasTheKey => continue,
             Guard::KeyCannotReturn => late_join_thaws_nothing,
             Guard::LapsedTermRetakesNothing => open_disk_ends_the_command,
             Guard::SessionHasTheKey => lost_session_on_tgt_ends_the_command,

@@ -4,14 +4,14 @@
 //! A command that times out may still take effect later. Clocks are exact, and there is no log.
 
 use quorum_core::arbitration::CommandId;
-use quorum_core::arbitration::internal::{PauseGuards, end_term, outlast_pauses};
+use quorum_core::arbitration::internal::{InternalGuards, PathTraits, Setup, end_term};
 use quorum_core::arbitration::{
     Arbitration, Config, Event, Input, Mode, NodeNumber, Output, PathId, Status,
 };
 use quorum_core::tenancy::internal::{
-    FreezeInput, FreezeOutput, freeze_for, handle_freeze, pause_after, poll_freeze,
+    FreezeInput, FreezeOutput, Setup as TenancySetup, handle_freeze, pause_after, poll_freeze,
 };
-use quorum_core::tenancy::{self, DiskAccessRight, Plan, Tenancy};
+use quorum_core::tenancy::{self, DiskAccessRight, Tenancy};
 use quorum_core::times::{Profile, Times};
 use quorum_core::{Instant, Machine as _};
 use quorum_sim::disk::{Disk, Nexus};
@@ -92,7 +92,7 @@ pub(super) struct World {
     pub(super) nodes: Vec<Node>,
     pub(super) violation: Option<String>,
     pub(super) thaws: u32,
-    guards: PauseGuards,
+    guards: InternalGuards,
     /// Each step with its node and the id of its process.
     steps: Schedule<(usize, u32, Step)>,
     last_id: u32,
@@ -100,7 +100,7 @@ pub(super) struct World {
 
 impl World {
     /// Creates three nodes, and runs the first until its command has started.
-    pub(super) fn new(seed: u64, disk: Disk, paths: usize, guards: PauseGuards) -> Self {
+    pub(super) fn new(seed: u64, disk: Disk, paths: usize, guards: InternalGuards) -> Self {
         let node = |_| Node {
             links: vec![Link::default(); paths],
             ..Node::default()
@@ -131,13 +131,35 @@ impl World {
         let mut config = Config::new(Mode::Persistent, "pauses", number, TIMES);
         config.paths = node.links.len().try_into().expect("there are few paths");
         (config.policy.wait, config.policy.accept_no_aptpl) = (true, true);
-        let mut plan = Plan::new(TIMES.stop_time);
-        plan.command = true;
-        let (mut arbiter, mut tenancy) = (Arbitration::new(config), Tenancy::new(plan));
-        if !node.is_plain {
-            outlast_pauses(&mut arbiter, self.guards);
-            freeze_for(&mut tenancy, FREEZE_LIMIT);
+        let arbiter = Setup {
+            config,
+            path_traits: PathTraits {
+                may_grow: false,
+                confuses_sessions: false,
+            },
+            lineage: None,
+            has_old_writes: false,
+            stands_in_line: false,
+            asks_first: false,
+            marks: None,
+            outlasts_pauses: !node.is_plain,
+            keeps_disk_closed: false,
+            shortens_hand_over: true,
+            guards: self.guards,
         }
+        .build();
+        let tenancy = TenancySetup {
+            command: true,
+            errand: false,
+            mounts: false,
+            log: None,
+            reads_marks: true,
+            grace: Duration::ZERO,
+            stop_time: TIMES.stop_time,
+            wait_until: None,
+            freeze_for: (!node.is_plain).then_some(FREEZE_LIMIT),
+        }
+        .build();
         self.last_id += 1;
         node.process = Some(Process {
             id: self.last_id,

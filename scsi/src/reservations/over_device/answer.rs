@@ -7,11 +7,13 @@
 //! | CHECK CONDITION, Unit Attention | `Attention` (a read drains it instead) |
 //! | CHECK CONDITION, 05/20/00 | `Unsupported` |
 //! | CHECK CONDITION, 05/24/00 for an optional service action | `Unsupported` |
+//! | CHECK CONDITION, ABORTED COMMAND for a change | `OutcomeUnknown` |
 //! | any other CHECK CONDITION; BUSY, TASK SET FULL, … | `Refused` |
 //! | no status, not sent | `NotSent` |
 //! | no status, sent | `OutcomeUnknown` |
 
 use crate::device::{Completion, DeviceError, ResetError};
+use crate::internal::transient::outcome_of;
 use crate::reservation::{Answer, Refusal, Reply, Uncertainty, Verb};
 use crate::wire::sense::Sense;
 use crate::wire::status::Status;
@@ -51,7 +53,7 @@ fn sense_answer(verb: &Verb, sense: Sense) -> Answer {
     if unsupported && !sense.deferred {
         Answer::Unsupported
     } else {
-        Answer::Refused(Refusal::Sense(sense))
+        outcome_of(verb, Answer::Refused(Refusal::Sense(sense)))
     }
 }
 

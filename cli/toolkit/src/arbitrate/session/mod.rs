@@ -46,14 +46,14 @@ use nix::poll::PollTimeout;
 use nix::sys::signal::Signal;
 use qlog::{ClaimError, OpenError};
 use quorum_arbiter::arbiter::{
-    Arbiter, ArbiterEvent, ContendOptions, Notice, Settings, make_thread_urgent, now,
+    Arbiter, ArbiterEvent, ContendOptions, Notice, Scheduling, Settings, make_thread_urgent, now,
 };
 use quorum_arbiter::internal::presence::{Presence, PresenceFile, Program};
 use quorum_arbiter::keeper::{CommandUpdate, DEADLINE_EXPIRED_ERRNO, SupervisedCommand};
 use quorum_arbiter::log::{LogError, ParkError};
 use quorum_protocol::arbitration::{ClusterTag, Event, Mode};
-use quorum_protocol::tenancy::internal::{freeze_for, pause_after};
-use quorum_protocol::tenancy::{Input, LogPlace, Plan, Tenancy};
+use quorum_protocol::tenancy::internal::{Setup as TenancySetup, pause_after};
+use quorum_protocol::tenancy::{Input, LogPlace, Tenancy};
 use quorum_protocol::times::Times;
 use quorum_protocol::{Instant, Machine as _};
 use scsi::reservation::Reservation;
@@ -185,13 +185,14 @@ pub(super) fn run(
     let (inbox_tx, incoming) = sync_channel(INBOX_MAX);
     let Settings { config, .. } = &setup.settings;
     let (cluster, node, times) = (config.cluster, config.node.0, config.times);
-    let mut tenancy = Tenancy::new(build_tenancy_plan(args, config.mode, times.stop_time));
-    if let Some(limit) = args.freeze_for {
-        freeze_for(&mut tenancy, limit);
-    }
+    let tenancy = tenancy_setup(args, config.mode, times.stop_time).build();
     let options = ContendOptions {
+        in_line: false,
+        asks_first: false,
+        marks: None,
+        scheduling: Scheduling::default(),
         outlasts_pauses: args.freeze_for.is_some(),
-        ..ContendOptions::default()
+        keeps_disk_closed: true,
     };
     let runtime_dir = setup.settings.runtime_dir.clone();
     let lun = setup.log.as_ref().and_then(LogAccess::lun);
@@ -253,20 +254,22 @@ pub(super) fn run(
     Ok(session.finish(&times, context))
 }
 
-/// Builds the plan for `Tenancy` from the arguments.
-fn build_tenancy_plan(args: &Args, mode: Mode, stop_time: Duration) -> Plan {
-    let mut plan = Plan::new(stop_time);
-    plan.command = !args.command.is_empty();
-    plan.errand = args.then.is_some();
-    plan.mounts = args.mount.is_some();
-    plan.log = args.log.as_ref().map(|place| match place {
-        LogLocation::Disk => LogPlace::OnTheDisk,
-        LogLocation::Path(_) => LogPlace::Elsewhere,
-    });
-    plan.reads_marks = mode == Mode::Persistent;
-    plan.grace = args.grace;
-    plan.wait_until = args.wait.flatten().map(|span| now() + span);
-    plan
+/// Returns the options of `Tenancy` for these arguments.
+fn tenancy_setup(args: &Args, mode: Mode, stop_time: Duration) -> TenancySetup {
+    TenancySetup {
+        command: !args.command.is_empty(),
+        errand: args.then.is_some(),
+        mounts: args.mount.is_some(),
+        log: args.log.as_ref().map(|place| match place {
+            LogLocation::Disk => LogPlace::OnTheDisk,
+            LogLocation::Path(_) => LogPlace::Elsewhere,
+        }),
+        reads_marks: mode == Mode::Persistent,
+        grace: args.grace,
+        stop_time,
+        wait_until: args.wait.flatten().map(|span| now() + span),
+        freeze_for: args.freeze_for,
+    }
 }
 
 impl Session<'_> {

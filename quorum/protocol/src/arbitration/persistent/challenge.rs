@@ -19,9 +19,9 @@
 //!   round.
 //! * PREEMPT names both the noted holder's key and this node's, so it has no effect once either is
 //!   gone.
-//! * After `stand_in_line`, a machine notes the holder and waits as long as necessary. A longer
+//! * If it stands in line, a machine notes the holder and waits as long as necessary. A longer
 //!   wait is just as safe.
-//! * After `ask_first`, a machine pauses before the take. It checks repeatedly until it gets a
+//! * If it asks first, a machine pauses before the take. It checks repeatedly until it gets a
 //!   permit, and once more afterwards. A permit is valid for one challenge.
 //!
 //! A live owner has usually removed a waiting node's key by the time it parks. A hint of a hand-over
@@ -611,6 +611,7 @@ impl Persistent {
         challenge.stage = Stage::Taking;
         let handed_over = challenge.parked_at.is_some();
         self.may_hold = Some(key);
+        self.closure.record_found(noted.is_some());
         self.twins.entitle(key, self.seen.as_ref());
         self.kind = kind;
         let victim = noted.and_then(|held| held.key);

@@ -15,6 +15,9 @@
 //! A reset from a challenger or a foreign initiator only causes an attention. Persistent
 //! reservations survive it, and the read that drained the attention decides the round.
 //!
+//! A failed round normally waits for the next. But if the proof would expire first, a round that
+//! has spent its time on a paused disk starts over, so that the end of the pause is not missed.
+//!
 //! All paths read concurrently and the first clean state is the proof, so a hung path delays
 //! nothing. If the path that holds the reservation dies, the reservation stays there: the holder's
 //! key is still this node's, so the node remains the owner and defends over another path. Moving
@@ -38,6 +41,7 @@
 //! [`READS_MAX`] times; no round starts once the application has stopped sending keep-alives.
 
 use super::super::guards::Guard;
+use super::super::internal::InternalGuard;
 use super::super::term::{Term, is_stale};
 use super::super::{CommandId, PathId};
 use super::lost_writes::PathFence;
@@ -103,6 +107,8 @@ struct Round {
     crowded: bool,
     /// The send time of the read that found the registrations in `sweep`.
     found_at: Instant,
+    /// The send time of a clean read that counts once a witness has confirmed the key.
+    clean_at: Option<Instant>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -137,6 +143,12 @@ impl Owning {
         self.join.is_some()
     }
 
+    /// Returns the path on which a REGISTER in flight may newly register the key.
+    pub(super) fn joining_path(&self) -> Option<PathId> {
+        let join = self.join.as_ref().filter(|join| !join.tests_sharing);
+        join.map(|join| join.path)
+    }
+
     /// Forces PTPL_A to be read after the next successful reservation check, regardless of the
     /// generation.
     pub(super) const fn invalidate_aptpl(&mut self) {
@@ -152,6 +164,7 @@ impl Owning {
         self.fence.awaited = self.fence.awaited.and_then(rename);
         if let Some(round) = &mut self.round {
             round.found_at = normalize_instant(round.found_at, now);
+            round.clean_at = round.clean_at.map(|at| normalize_instant(at, now));
             round.change = round.change.and_then(rename);
             for id in round.reads.values_mut() {
                 if let Some(new) = rename(*id) {
@@ -241,6 +254,7 @@ impl Persistent {
                 removed: 0,
                 crowded: false,
                 found_at,
+                clean_at: None,
             });
         }
         self.read_on_all_paths();
@@ -257,6 +271,7 @@ impl Persistent {
         let paths = self.paths.paths_for_defence(owning.key);
         round.reads.clear();
         round.change = None;
+        round.clean_at = None;
         round.sweep.clear();
         if round.reads_left == 0 {
             self.on_round_failed("the state of the disk keeps changing");
@@ -354,7 +369,21 @@ impl Persistent {
             let why = failure_text(&answer)
                 .unwrap_or_else(|| "the disk's reservation state could not be read".into());
             self.on_round_failed(&why);
+            self.repeat_last_round(sent_at);
         }
+    }
+
+    /// Lets a failed round start over if no other comes before the proof expires. Its read must
+    /// have taken a while, or a disk that fails at once would be asked without a pause.
+    fn repeat_last_round(&mut self, sent_at: Instant) {
+        let repeats = self.stands(InternalGuard::LastRoundIsRepeated);
+        let Phase::Owning(owning) = &mut self.phase else {
+            return;
+        };
+        let took = self.dispatch.now.saturating_since(sent_at);
+        owning.round_pending |= repeats
+            && took >= self.dispatch.config.times.command_bound / 2
+            && owning.term.expires_before_next_round(&self.dispatch);
     }
 
     fn on_round_state(&mut self, path: PathId, sent_at: Instant, state: &PersistentState) {
@@ -371,6 +400,7 @@ impl Persistent {
             return;
         }
         let must_test_key = self.must_test_key();
+        let witnesses = self.required_witnesses();
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
@@ -388,8 +418,18 @@ impl Persistent {
             return;
         }
         match evaluate(state, key, kind) {
+            // Each witness reads the state for itself.
+            Verdict::Alone | Verdict::Others(_)
+                if witnesses.as_ref().is_some_and(|all| !all.contains(&path)) => {}
             Verdict::Alone | Verdict::Others(_) if must_test_key => {
                 if !changing && !self.dispatch.is_busy(path) {
+                    self.send_change(path, self.reregister_verb(key));
+                }
+            }
+            // A late REGISTER and a late PREEMPT may have restored this state after the first test.
+            Verdict::Alone if witnesses.is_some() => {
+                if !changing && !self.dispatch.is_busy(path) {
+                    round.clean_at = Some(sent_at);
                     self.send_change(path, self.reregister_verb(key));
                 }
             }
@@ -494,11 +534,7 @@ impl Persistent {
                 Answer::Done(_),
             ) => self.on_key_removed(path, *victim),
             (Verb::Register { new: Some(key), .. }, Answer::Done(_) | Answer::Conflict { .. }) => {
-                if self.record_key_test(path, *key, matches!(answer, Answer::Done(_))) {
-                    self.depose(None);
-                } else {
-                    self.read_on_all_paths();
-                }
+                self.on_key_tested(path, *key, matches!(answer, Answer::Done(_)));
             }
             (Verb::Reserve { .. }, Answer::Done(_)) => {
                 // The disk may have been unreserved since the last successful reservation check.
@@ -523,6 +559,23 @@ impl Persistent {
                 let why = failure_text(answer).unwrap_or_default();
                 self.on_round_failed(&why);
             }
+        }
+    }
+
+    fn on_key_tested(&mut self, path: PathId, key: Key, is_accepted: bool) {
+        let Phase::Owning(owning) = &mut self.phase else {
+            return;
+        };
+        let clean_at = owning
+            .round
+            .as_mut()
+            .and_then(|round| round.clean_at.take());
+        if self.record_key_test(path, key, is_accepted) {
+            self.depose(None);
+        } else if let Some(sent_at) = clean_at.filter(|_| is_accepted) {
+            self.on_clean_round(sent_at);
+        } else {
+            self.read_on_all_paths();
         }
     }
 

@@ -19,6 +19,8 @@
 //! * The disk is released only at an operator's request, or by an owner that retook it after a
 //!   power loss and found another node's epoch. A RELEASE unprotects the disk, so a previous
 //!   owner's in-flight writes could land.
+//! * A node that keeps the disk closed releases only a disk that it found free. Otherwise the
+//!   reservation that it replaced may have shut out a lost node, which nothing records.
 //! * A loser or refused node that turns out to be the holder remains so, as if it had died, until
 //!   it contends again or is challenged.
 //! * A holder's registration is never removed before its reservation. The target would release the
@@ -32,6 +34,7 @@
 //! * "Withdrawn" is reported only after a read that shows nothing of this node.
 
 use super::super::guards::Guard;
+use super::super::internal::InternalGuard;
 use super::super::term::Term;
 use super::win::TakeMethod;
 use super::{
@@ -45,6 +48,40 @@ const UNREGISTER_ATTEMPTS_MAX: usize = 8;
 /// A node can appear to lose a race and then find that it holds the reservation. It tries this many
 /// times in a row to become the owner, and then lets other nodes challenge it.
 const TERM_START_ATTEMPTS_MAX: u32 = 3;
+
+/// Whether this node may open the disk when it leaves.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(super) enum Closure {
+    /// Every request to release the disk is carried out.
+    NotWanted,
+    /// This node has reserved a free disk, and has seen no other holder since.
+    FoundFree,
+    /// The disk is, or may have been, reserved against a lost node.
+    Needed,
+    /// This node has left its reservation in place for that reason.
+    Kept,
+}
+
+impl Closure {
+    pub(super) const fn new(keeps_disk_closed: bool) -> Self {
+        if keeps_disk_closed {
+            Self::Needed
+        } else {
+            Self::NotWanted
+        }
+    }
+
+    /// Records whether the disk had a holder when this node began to contend for it or took it.
+    pub(super) fn record_found(&mut self, is_reserved: bool) {
+        if *self != Self::NotWanted {
+            *self = if is_reserved {
+                Self::Needed
+            } else {
+                Self::FoundFree
+            };
+        }
+    }
+}
 
 /// What the machine does after leaving.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -122,6 +159,10 @@ impl Leaving {
 }
 
 impl Persistent {
+    pub(crate) const fn has_kept_disk_closed(&self) -> bool {
+        matches!(self.closure, Closure::Kept)
+    }
+
     pub(super) fn leave(&mut self, after: AfterLeaving) {
         let keys = self.paths.own_keys();
         let stay = after.is_lost_race() && !self.dispatch.is_enabled(Guard::LoserUnregisters);
@@ -201,6 +242,8 @@ impl Persistent {
         };
         let won = leaving.after.is_lost_race() && self.key == Some(key) && !self.key_may_vanish;
         let earned = self.reserved_deliberately(key);
+        let stays_closed =
+            self.closure == Closure::Needed && self.stands(InternalGuard::DiskStaysClosed);
         let Phase::Leaving(leaving) = &mut self.phase else {
             return;
         };
@@ -210,6 +253,11 @@ impl Persistent {
         }
         if !leaving.after.releases_disk() {
             self.keep_reservation();
+            return;
+        }
+        if stays_closed {
+            self.closure = Closure::Kept;
+            self.finish_leaving(false);
             return;
         }
         let registered = self.paths.registered_with(key);

@@ -23,7 +23,7 @@
 //! * [`win`] turns a take into a term;
 //! * [`defence`] runs the rounds;
 //! * [`lost_writes`] fences a path of this node;
-//! * [`pause`] lets a term outlast a pause of the disk;
+//! * [`pause`] lets a term outlast a pause of the disk, if its key cannot return ([`returning_key`]);
 //! * [`power_loss`] retakes the disk;
 //! * [`leave`] removes this node's registrations and reservation;
 //! * [`paths`] tracks each path's registration;
@@ -59,18 +59,18 @@ mod probe;
 mod register;
 mod removals;
 mod responses;
+mod returning_key;
 mod twins;
 mod verdict;
 mod win;
 
 use super::dispatch::{CommandSequence, Dispatch, NORMALIZED_NOW, failure_text, normalize_instant};
 use super::guards::Guard;
-use super::internal::PathTraits;
+use super::internal::{InternalGuard, InternalGuards, PathTraits, Setup};
 use super::keys::{KeyOwner, Serials};
 use super::term::Term;
 use super::{
-    CommandId, Config, Event, Guards, Input, Output, PathId, Refused, Stage, Status, Stopped,
-    Succession,
+    CommandId, Event, Guards, Input, Output, PathId, Refused, Stage, Status, Stopped, Succession,
 };
 use crate::Instant;
 use challenge::Challenge;
@@ -153,6 +153,8 @@ pub(crate) struct Persistent {
     canary_defence: canary_defence::CanaryDefence,
     /// Whether the host may still have writes from an earlier term.
     has_old_writes: bool,
+    closure: leave::Closure,
+    guards: InternalGuards,
 }
 
 /// The machine's current phase.
@@ -180,9 +182,22 @@ struct Attentions {
 }
 
 impl Persistent {
-    pub(crate) fn new(config: Config) -> Self {
+    pub(crate) fn new(setup: Setup) -> Self {
+        let Setup {
+            config,
+            path_traits,
+            lineage,
+            has_old_writes,
+            stands_in_line,
+            asks_first,
+            marks,
+            outlasts_pauses,
+            keeps_disk_closed,
+            shortens_hand_over,
+            guards,
+        } = setup;
         assert!(config.paths > 0, "an arbiter needs a path");
-        Self {
+        let mut machine = Self {
             paths: Paths::new(config.paths),
             serials: Serials::default(),
             dispatch: Dispatch::new(config),
@@ -202,21 +217,27 @@ impl Persistent {
             wins: 0,
             described: false,
             leave_requested: false,
-            register_only: false,
-            needs_permit: false,
+            register_only: stands_in_line,
+            needs_permit: asks_first,
             quick_retries: 0,
             registered_on_hint: false,
-            shortens_hand_over: true,
+            shortens_hand_over,
             rivals: BTreeSet::new(),
             foreign_removed: VecDeque::new(),
             path_up_at: None,
-            path_traits: PathTraits::default(),
-            pauses: None,
+            path_traits,
+            pauses: outlasts_pauses.then(pause::Pauses::default),
             has_confusable_paths: false,
-            twins: twins::Twins::default(),
+            twins: twins::Twins::new(lineage),
             canary_defence: canary_defence::CanaryDefence::default(),
-            has_old_writes: false,
+            has_old_writes,
+            closure: leave::Closure::new(keeps_disk_closed),
+            guards,
+        };
+        if let Some(marks) = marks {
+            machine.set_marks(marks);
         }
+        machine
     }
 
     pub(crate) fn handle(&mut self, now: Instant, input: Input) {
@@ -263,16 +284,8 @@ impl Persistent {
         self.register_only = true;
     }
 
-    pub(crate) const fn use_long_hand_over(&mut self) {
-        self.shortens_hand_over = false;
-    }
-
     pub(crate) const fn require_permit(&mut self) {
         self.needs_permit = true;
-    }
-
-    pub(crate) const fn set_path_traits(&mut self, traits: PathTraits) {
-        self.path_traits = traits;
     }
 
     pub(crate) fn add_path(&mut self, now: Instant) {
@@ -405,6 +418,10 @@ impl Persistent {
         } else {
             ReservationType::WriteExclusive
         }
+    }
+
+    fn stands(&self, guard: InternalGuard) -> bool {
+        self.guards.stands(guard)
     }
 
     fn owner_of(&self, key: Key) -> KeyOwner {

@@ -7,10 +7,6 @@ use super::super::event::old_writes_refusal;
 use super::{Key, KeyOwner, PathId, Persistent, Phase};
 
 impl Persistent {
-    pub(crate) const fn expect_old_writes(&mut self) {
-        self.has_old_writes = true;
-    }
-
     /// Stops if the last state forbids a REGISTER, and returns whether it does.
     pub(super) fn refuse_for_old_writes(&mut self) -> bool {
         let refuses = self.has_old_writes && self.term().is_none() && !self.inherits_reservation();

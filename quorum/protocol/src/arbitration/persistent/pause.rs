@@ -10,15 +10,17 @@
 //! has held the disk, and a clean round may resume the term.
 //!
 //! Invariants:
-//! * A removed key cannot return. A lapsed term joins no path and retakes nothing, and a term with
-//!   an unanswered join does not lapse but ends. The only REGISTER of a lapsed term replaces its
-//!   key with itself, which fails on a nexus that lacks the key.
+//! * A lapsed term joins no path and retakes nothing. Its only REGISTER replaces its key with
+//!   itself, which fails on a nexus that lacks the key.
+//! * If an earlier REGISTER may still put the key back, the term lapses only if it has a
+//!   [witness](super::returning_key), and resumes only if that has the key after the clean round.
 //! * A challenger's deferral only lengthens its wait, so safety does not depend on it.
 
-use super::super::pause_guards::{Guard, Guards};
+use super::super::internal::InternalGuard as Guard;
+use super::returning_key::ReturningKey;
 use super::{
-    Answer, Instant, Key, KeyOwner, PathId, Persistent, Phase, Reservation, Stopped, Verb,
-    failure_text, normalize_instant,
+    Answer, Instant, Key, KeyOwner, PathId, Persistent, Phase, Reservation, Stopped, failure_text,
+    normalize_instant,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -29,9 +31,7 @@ const DEFERRAL: Duration = Duration::from_secs(10);
 /// The state of a node that outlasts pauses.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Pauses {
-    guards: Guards,
-    /// The latest key that an unanswered REGISTER may still put on a nexus.
-    returning_key: Option<Key>,
+    pub(super) returning: ReturningKey,
     /// Whether a path has shown, in this lapse, that its session has the key.
     is_key_accepted: bool,
     /// The paths that have shown the opposite.
@@ -52,13 +52,6 @@ impl Pauses {
 }
 
 impl Persistent {
-    pub(crate) fn outlast_pauses(&mut self, guards: Guards) {
-        self.pauses = Some(Pauses {
-            guards,
-            ..Pauses::default()
-        });
-    }
-
     /// Ends the term as if its proof had expired, and leaves the disk as it is.
     pub(crate) fn end_term(&mut self, now: Instant) {
         self.dispatch.now = self.dispatch.now.max(now);
@@ -68,21 +61,16 @@ impl Persistent {
     }
 
     fn pauses_under(&self, guard: Guard) -> Option<&Pauses> {
-        self.pauses.as_ref().filter(|it| it.guards.stands(guard))
+        self.pauses.as_ref().filter(|_| self.stands(guard))
     }
 
-    /// Records what a response shows about pauses and about this node's key.
-    pub(super) fn observe_for_pauses(&mut self, path: PathId, verb: &Verb, answer: &Answer) {
+    /// Records what a response shows about pauses.
+    pub(super) fn observe_for_pauses(&mut self, path: PathId, answer: &Answer) {
         let (now, times) = (self.dispatch.now, &self.dispatch.config.times);
+        let defers_once = self.stands(Guard::DefersOnce);
         let Some(pauses) = &mut self.pauses else {
             return;
         };
-        if let (Verb::Register { existing, new, .. }, Answer::OutcomeUnknown(_)) = (verb, answer)
-            && existing != new
-            && *new == self.key
-        {
-            pauses.returning_key = *new;
-        }
         if failure_text(answer).is_some() {
             pauses.failed.insert(path);
             return;
@@ -91,7 +79,7 @@ impl Persistent {
         let has_failed = std::mem::take(&mut pauses.failed).contains(&path);
         let since = pauses.responded_at.replace(now);
         let has_paused = has_failed && since.is_none_or(|at| now >= at + times.defend_interval);
-        if has_paused && (pauses.resumed_at.is_none() || !pauses.guards.stands(Guard::DefersOnce)) {
+        if has_paused && (pauses.resumed_at.is_none() || !defers_once) {
             pauses.resumed_at = Some(now);
         }
     }
@@ -100,13 +88,35 @@ impl Persistent {
 
     /// Returns whether the term continues although its proof has expired.
     pub(super) fn is_lapsed(&self) -> bool {
-        let (Some(pauses), Phase::Owning(owning)) = (&self.pauses, &self.phase) else {
+        let (Some(_), Phase::Owning(owning)) = (&self.pauses, &self.phase) else {
             return false;
         };
-        let may_return = owning.is_joining() || pauses.returning_key == Some(owning.key);
         owning.term.is_settled()
             && owning.term.is_expired(&self.dispatch)
-            && !(may_return && pauses.guards.stands(Guard::KeyCannotReturn))
+            && self.can_trust_key(owning.key, owning.joining_path())
+    }
+
+    /// Returns whether the term would lapse if the disk paused now. A join that is in flight does
+    /// not count, because it normally ends within a round trip.
+    pub(crate) fn can_outlast_pause(&self) -> bool {
+        self.pauses.is_some() && self.key.is_none_or(|key| self.can_trust_key(key, None))
+    }
+
+    fn can_trust_key(&self, key: Key, joining: Option<PathId>) -> bool {
+        self.returning_paths(key, joining).is_empty() || !self.witnesses(key, joining).is_empty()
+    }
+
+    /// Returns the only paths that can resume a lapsed term, or `None` if any path can.
+    pub(super) fn required_witnesses(&self) -> Option<Vec<PathId>> {
+        let Phase::Owning(owning) = &self.phase else {
+            return None;
+        };
+        let (key, joining) = (owning.key, owning.joining_path());
+        let is_required = self.is_lapsed()
+            && self.stands(Guard::KeyCannotReturn)
+            && self.stands(Guard::WitnessHasTheKey)
+            && !self.returning_paths(key, joining).is_empty();
+        is_required.then(|| self.witnesses(key, joining))
     }
 
     /// Returns whether a disk without a holder ends the term. A rival may have taken the disk, run
@@ -122,8 +132,9 @@ impl Persistent {
         self.is_lapsed() && pauses.is_some_and(|it| !it.is_key_accepted)
     }
 
-    /// Records the result of that test, and returns whether every path has lost the key.
+    /// Records the result of that test, and returns whether every path that counts has lost the key.
     pub(super) fn record_key_test(&mut self, path: PathId, key: Key, is_accepted: bool) -> bool {
+        let witnesses = self.required_witnesses();
         let Some(pauses) = &mut self.pauses else {
             return false;
         };
@@ -132,7 +143,7 @@ impl Persistent {
             return false;
         }
         pauses.unregistered.insert(path);
-        let paths = self.paths.registered_with(key);
+        let paths = witnesses.unwrap_or_else(|| self.paths.registered_with(key));
         paths.iter().all(|path| pauses.unregistered.contains(path))
     }
 

@@ -35,6 +35,9 @@ impl Persistent {
                 registrations: state.registrations.clone(),
             });
         }
+        if state.reservation.is_some() {
+            self.closure.record_found(true);
+        }
         self.update_lineage(state);
         if self.refuse_for_old_writes() {
             return;

@@ -64,6 +64,13 @@ struct Canary {
 }
 
 impl Twins {
+    pub(super) fn new(lineage: Option<Lineage>) -> Self {
+        Self {
+            lineage,
+            ..Self::default()
+        }
+    }
+
     /// Returns whether `key`, which has this node's number, cannot be a live twin's.
     pub(super) fn vouches_for(&self, key: Key) -> bool {
         let lineage = self.lineage.as_ref();
@@ -99,10 +106,6 @@ impl Twins {
 }
 
 impl Persistent {
-    pub(crate) fn set_lineage(&mut self, lineage: Lineage) {
-        self.twins.lineage = Some(lineage);
-    }
-
     pub(crate) const fn lineage(&self) -> Option<&Lineage> {
         self.twins.lineage.as_ref()
     }

@@ -109,11 +109,11 @@ impl AfterRelease {
 }
 
 impl Spc2 {
-    pub(crate) fn new(config: Config) -> Self {
+    pub(crate) fn new(config: Config, has_old_writes: bool) -> Self {
         assert!(config.paths > 0, "an arbiter needs a path");
         Self {
             dispatch: Dispatch::new(config),
-            has_old_writes: false,
+            has_old_writes,
             capabilities: Capabilities::default(),
             phase: Phase::Idle,
             sequence: CommandSequence::default(),
@@ -158,10 +158,6 @@ impl Spc2 {
             self.on_kernel_reset_notice();
             self.count_wait_from_now();
         }
-    }
-
-    pub(crate) const fn expect_old_writes(&mut self) {
-        self.has_old_writes = true;
     }
 
     pub(crate) fn record_healthy(&mut self, at: Instant) {

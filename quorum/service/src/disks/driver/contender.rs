@@ -5,7 +5,8 @@ use super::aptpl_consent::AptplConsent;
 use super::{DiskUpdate, Seat};
 use qlog::{Cluster, Format, Storage};
 use quorum_arbiter::arbiter::{
-    Arbiter, ArbiterEvent, ContendOptions, Notice, Ownership, QuorumLog, Settings, StartError,
+    Arbiter, ArbiterEvent, ContendOptions, Notice, Ownership, QuorumLog, Scheduling, Settings,
+    StartError,
 };
 use quorum_arbiter::host::now;
 use quorum_arbiter::internal::setup::{
@@ -351,7 +352,11 @@ impl Worker {
                 } => self.begin_term(ContendOptions {
                     in_line,
                     asks_first,
-                    ..ContendOptions::default()
+                    // Set just before the start.
+                    marks: None,
+                    scheduling: Scheduling::default(),
+                    outlasts_pauses: false,
+                    keeps_disk_closed: false,
                 }),
                 ContentionStep::MayTake => self.with_arbiter(Arbiter::start_contending),
                 ContentionStep::Permit => self.with_arbiter(Arbiter::permit),

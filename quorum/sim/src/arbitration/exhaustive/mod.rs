@@ -38,6 +38,7 @@ mod normal;
 mod traffic;
 
 use crate::arbitration::words::CLUSTER;
+use quorum_core::arbitration::internal::{InternalGuards, PathTraits, Setup};
 use quorum_core::arbitration::{
     Arbitration, CommandId, Config, Event, Guards, Input, Mode, NodeNumber, Output, Stage, Stopped,
 };
@@ -490,7 +491,24 @@ impl World {
         config.cluster = CLUSTER;
         config.guards = scope.guards;
         config.policy.wait = true;
-        node.machine = Some(Arbitration::new(config));
+        // A lineage would multiply the states. The random worlds and the twins' own search have it.
+        let setup = Setup {
+            config,
+            path_traits: PathTraits {
+                may_grow: false,
+                confuses_sessions: false,
+            },
+            lineage: None,
+            has_old_writes: false,
+            stands_in_line: false,
+            asks_first: false,
+            marks: None,
+            outlasts_pauses: false,
+            keeps_disk_closed: false,
+            shortens_hand_over: true,
+            guards: InternalGuards::ALL_ON,
+        };
+        node.machine = Some(setup.build());
         let serials = (1 + incarnation * scope.keys, scope.keys);
         self.deliver_input(index, Input::Start { serials });
     }

@@ -7,8 +7,8 @@ use crate::arbitration::faults::FaultKind;
 use crate::arbitration::node::{Belief, TriggeredEvent};
 use crate::arbitration::world::tenancies::Tenant;
 use quorum_core::Instant;
-use quorum_core::arbitration::internal::use_long_hand_over;
-use quorum_core::arbitration::{Arbitration, Input, Mode, ParkedMark, PathId};
+use quorum_core::arbitration::internal::{InternalGuards, PathTraits, Setup};
+use quorum_core::arbitration::{Input, Mode, ParkedMark, PathId};
 use scsi::reservation::{Key, RegisterOptions, Verb};
 use std::time::Duration;
 
@@ -36,12 +36,23 @@ impl World {
         let node = &mut self.nodes[index];
         let serials = node.allocate_serials();
         let life = node.incarnation;
-        let mut machine = Arbitration::new(node.config.clone());
-        // Larger worlds mix versions.
-        if number.is_multiple_of(3) {
-            use_long_hand_over(&mut machine);
-        }
-        node.machine = Some(machine);
+        let setup = Setup {
+            config: node.config.clone(),
+            path_traits: PathTraits {
+                may_grow: false,
+                confuses_sessions: false,
+            },
+            lineage: None,
+            has_old_writes: false,
+            stands_in_line: false,
+            asks_first: false,
+            marks: None,
+            outlasts_pauses: false,
+            keeps_disk_closed: false,
+            shortens_hand_over: !number.is_multiple_of(3),
+            guards: InternalGuards::ALL_ON,
+        };
+        node.machine = Some(setup.build());
         node.tenant = Tenant::new(&node.config);
         let feed = Step::Feed { node: number, life };
         self.schedule(self.rhythm.feed, feed);

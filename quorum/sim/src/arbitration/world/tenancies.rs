@@ -10,7 +10,9 @@ use crate::arbitration::node::Belief;
 use quorum_core::Machine as _;
 use quorum_core::arbitration::{self, Arbitration, Config, Stage};
 use quorum_core::internal::outputs::TenancyOutput;
-use quorum_core::tenancy::{DiskAccessRight, Input, LogPlace, Output, Phase, Plan, Tenancy};
+use quorum_core::tenancy::internal::Setup;
+use quorum_core::tenancy::{DiskAccessRight, Input, LogPlace, Output, Phase, Tenancy};
+use std::time::Duration;
 
 /// A node's `Tenancy` machine and its pending actions.
 pub(crate) struct Tenant {
@@ -41,11 +43,19 @@ enum FinalAction {
 impl Tenant {
     /// Creates the initial state.
     pub(crate) fn new(config: &Config) -> Self {
-        let mut plan = Plan::new(config.times.stop_time);
-        plan.command = true;
-        plan.log = config.policy.has_log.then_some(LogPlace::OnTheDisk);
+        let setup = Setup {
+            command: true,
+            errand: false,
+            mounts: false,
+            log: config.policy.has_log.then_some(LogPlace::OnTheDisk),
+            reads_marks: true,
+            grace: Duration::ZERO,
+            stop_time: config.times.stop_time,
+            wait_until: None,
+            freeze_for: None,
+        };
         Self {
-            tenancy: Tenancy::new(plan),
+            tenancy: setup.build(),
             queued_inputs: Vec::new(),
             must_claim: false,
             is_exiting: false,

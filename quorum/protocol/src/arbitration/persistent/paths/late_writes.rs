@@ -72,9 +72,7 @@ impl Paths {
     /// Returns whether the state lists `key` once for each path that may have it. If so, no two
     /// paths share a registration.
     pub(crate) fn compare_with_registrations(&mut self, state: &PersistentState, key: Key) -> bool {
-        let may_have = |path: &&Path| path.guesses.contains(&Some(key));
-        let lists_all =
-            count_registrations(state, key) >= self.list.iter().filter(may_have).count();
+        let lists_all = count_registrations(state, key) >= self.count_that_may_have(key);
         for path in &mut self.list {
             path.may_share &= !lists_all;
         }

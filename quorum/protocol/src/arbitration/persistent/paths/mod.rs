@@ -490,6 +490,12 @@ impl Paths {
         path.is_some_and(|path| path.guesses.contains(&Some(key)))
     }
 
+    /// Counts the paths whose guesses include `key`.
+    pub(super) fn count_that_may_have(&self, key: Key) -> usize {
+        let may_have = |path: &&Path| path.guesses.contains(&Some(key));
+        self.list.iter().filter(may_have).count()
+    }
+
     /// Returns the next RESERVATION KEY to try when registering the owner's key on a path. The
     /// path's own candidate keys come first, and then the `further` keys.
     pub(super) fn next_guess_for_join(

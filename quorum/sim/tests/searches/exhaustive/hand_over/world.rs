@@ -5,7 +5,7 @@
 //! freely. A fault loses a response, delays a command without bound, or lets a stranger register.
 
 use quorum_core::Machine as _;
-use quorum_core::arbitration::internal::use_long_hand_over;
+use quorum_core::arbitration::internal::{InternalGuards, PathTraits, Setup};
 use quorum_core::arbitration::{
     Arbitration, CommandId, Config, Event, Guards, Input, Mode, NodeNumber, Output, ParkedMark,
     Stage,
@@ -135,10 +135,23 @@ impl World {
         (config.policy.wait, config.policy.has_log) = (true, true);
         let is_tgt = scope.behaviour == Behaviour::Tgt;
         (config.policy.accept_no_aptpl, config.policy.no_abort) = (is_tgt, is_tgt);
-        let mut machine = Arbitration::new(config);
-        if version == Version::Released {
-            use_long_hand_over(&mut machine);
+        let machine = Setup {
+            config,
+            path_traits: PathTraits {
+                may_grow: false,
+                confuses_sessions: false,
+            },
+            lineage: None,
+            has_old_writes: false,
+            stands_in_line: false,
+            asks_first: false,
+            marks: None,
+            outlasts_pauses: false,
+            keeps_disk_closed: true,
+            shortens_hand_over: version != Version::Released,
+            guards: InternalGuards::ALL_ON,
         }
+        .build();
         self.nodes.push(Node {
             machine: Arc::new(machine),
             requests: Vec::new(),
