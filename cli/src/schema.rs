@@ -51,7 +51,7 @@ const SCHEMAS: &[(&str, SchemaGenerator)] = &[
     ),
     (
         "cluster-destroy",
-        fallible_document_schema::<requests::Destruction>,
+        fallible_document_schema::<cluster::destroy::DestroyReport>,
     ),
     ("cluster-disk", document_schema::<cluster::disk::Moved>),
     (

@@ -1,5 +1,6 @@
 //! `qctl cluster destroy`: destroys a cluster and releases its quorum disk.
 
+use super::lost_owners::LostOwners;
 use crate::client::host::{Host, QUERY_TIMEOUT};
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
@@ -7,6 +8,8 @@ use qctl_toolkit::common::output::{HEALTHY_STYLE, Report};
 use qctl_toolkit::common::words::quoted;
 use quorum::service::hosted::DiskName;
 use quorum::service::requests::{DestroyCluster, Destruction, StopCluster};
+use schemars::JsonSchema;
+use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
@@ -25,6 +28,7 @@ const LISTED_GROUPS_MAX: usize = 10;
 #[command(after_help = "\
 Stops every group, releases the quorum disk, and makes every node forget the
 cluster. Data on disks is kept. Every node must be online, or evicted first.
+It names earlier owners that lost the disk and may still have queued writes.
 
 Examples:
   qctl cluster destroy               prints the plan and exits with 107
@@ -52,18 +56,23 @@ impl Args {
             let message = format!("this is the cluster {cluster}, not {name}");
             return Err(Failure::new(Exit::Unsafe, message, "qctl status"));
         }
+        let lost = LostOwners::find(context, &self.host, &self.host.status()?);
+        if self.yes {
+            lost.warn(context);
+        }
+        let report = |destruction| DestroyReport { destruction, lost };
         if self.dry_run {
-            context.output.report(&DestroyReport(plan))?;
+            context.output.report(&report(plan))?;
             return Ok(Exit::Done);
         }
         if !self.yes {
             let message = format!("nothing was changed: destroying {cluster} requires --yes");
             let next = format!("qctl cluster destroy {cluster} --yes");
-            return Err(Failure::new(Exit::Unsafe, message, next).with_report(DestroyReport(plan)));
+            return Err(Failure::new(Exit::Unsafe, message, next).with_report(report(plan)));
         }
         let done = self.destroy(context);
         context.output.progress("");
-        context.output.report(&DestroyReport(done?))?;
+        context.output.report(&report(done?))?;
         Ok(Exit::Done)
     }
 
@@ -92,7 +101,14 @@ impl Args {
     }
 }
 
-struct DestroyReport(Destruction);
+/// What destroying a cluster affects.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct DestroyReport {
+    #[serde(flatten)]
+    destruction: Destruction,
+    #[serde(flatten)]
+    lost: LostOwners,
+}
 
 impl Report for DestroyReport {
     fn schema(&self) -> &'static str {
@@ -100,7 +116,7 @@ impl Report for DestroyReport {
     }
 
     fn json(&self) -> Value {
-        json!(self.0)
+        json!(self)
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
@@ -109,9 +125,9 @@ impl Report for DestroyReport {
             groups,
             disk,
             ..
-        } = &self.0;
-        let nodes = self.0.nodes.join(", ");
-        if self.0.done {
+        } = &self.destruction;
+        let nodes = self.destruction.nodes.join(", ");
+        if self.destruction.done {
             // A node-hosted quorum disk is removed together with its cluster.
             let (disk, again) = match DiskName::parse(disk) {
                 Some(hosted) => (format!("the disk on {}", hosted.machine()), String::new()),
@@ -137,6 +153,8 @@ impl Report for DestroyReport {
             page,
             "would release  {disk}; data on this and other disks is kept"
         )?;
-        writeln!(page, "would forget   the cluster {cluster}, on {nodes}")
+        writeln!(page, "would forget   the cluster {cluster}, on {nodes}")?;
+        let warning = self.lost.warning();
+        warning.map_or(Ok(()), |text| writeln!(page, "warning        {text}"))
     }
 }

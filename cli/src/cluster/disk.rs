@@ -7,6 +7,7 @@
 
 use super::disk_set::{self, DesiredSet, Terms};
 use super::log::{RemainingSpace, approve_new_disk, make_log};
+use super::lost_owners::LostOwners;
 use crate::client::host::Host;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
@@ -131,6 +132,9 @@ impl Move {
         let is = |key: &str| known.get(key).is_some_and(|value| *value == wwid);
         let (is_current, is_next) = (is("cluster/disk"), is("cluster/next_disk"));
         let mut changed = !is_current;
+        if !is_current {
+            LostOwners::find(context, &self.terms.host, &status).warn(context);
+        }
         let outcome = |disk, wwid, changed| Moved {
             cluster: status.cluster,
             disk,

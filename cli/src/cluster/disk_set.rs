@@ -282,6 +282,14 @@ pub(crate) fn change(
     let changes = !desired.has_same_disks(&DesiredSet::of(&set));
     if changes {
         ensure_ready(host, status)?;
+        let kept = || desired.disks.iter().chain(&desired.spares);
+        if set
+            .list
+            .iter()
+            .any(|one| kept().all(|disk| disk.wwid != one.wwid))
+        {
+            super::lost_owners::LostOwners::find(context, host, status).warn(context);
+        }
         let is_new = |disk: &&mut NewDisk| set.list.iter().all(|one| one.wwid != disk.wwid);
         let all = desired.disks.iter_mut().chain(&mut desired.spares);
         let mut new: Vec<&mut NewDisk> = all.filter(is_new).collect();

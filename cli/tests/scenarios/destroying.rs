@@ -1,7 +1,7 @@
 //! Destroying a cluster frees its disk.
 
 use crate::fixtures::destroying::assert_destroyed;
-use crate::world::World;
+use crate::world::{World, until};
 use serde_json::json;
 
 #[test]
@@ -37,4 +37,19 @@ fn a_cluster_is_destroyed_from_any_node_and_its_disk_serves_a_new_one() {
 
     world.create("c", "beta").done();
     world.join("a", "a", &world.invite("c", &[])).done();
+}
+
+#[test]
+fn an_evicted_owner_that_was_lost_is_named_before_the_disk_is_released() {
+    let world = World::cluster(&["a", "b"]);
+    let plan = || world.run_line("b", "cluster destroy --dry-run").done();
+    assert_eq!(plan()["lost_nodes"], json!([]));
+    world.kill_host("a");
+    until("the other node to take over", || {
+        (world.run_line("b", "status").document["owner"] == "b").then_some(())
+    });
+    world.run_line("b", "node evict a --yes").done();
+    assert_eq!(plan()["lost_nodes"][0]["node"], 1);
+    let destroyed = world.run_line("b", "cluster destroy --yes").done();
+    assert_eq!(destroyed["lost_nodes"][0]["node"], 1);
 }

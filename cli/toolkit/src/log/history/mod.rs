@@ -8,13 +8,14 @@ use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
 use crate::disk::opening;
 use qlog::inspect::{Item, dump};
+use qlog::internal::History;
 use qlog::storage::CheckedReads;
 use qlog::{Aligned, Lsn, OpenError, Storage};
 use quorum_arbiter::lun::Lun;
 use report::{Change, Changes, Document};
 use scsi::disk::Options;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// A record of a cluster's log, in words that contain no secret.
 #[derive(Debug)]
@@ -29,6 +30,12 @@ pub struct DecodedChange {
 
 /// Decodes a record, or returns `None` if it is not one of a cluster.
 pub type DecodeChange = fn(&[u8]) -> Option<DecodedChange>;
+
+/// Reads who has owned the log at `path`, without disturbing its owner.
+pub fn read_terms(path: &Path, context: &Context) -> Result<History, Failure> {
+    let (_, storage) = location::open(path, context)?;
+    qlog::internal::history(&storage).map_err(|error| failure::from_open(path, &error))
+}
 
 /// `qctl log history`.
 #[derive(clap::Args, Debug)]
