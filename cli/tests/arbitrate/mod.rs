@@ -5,6 +5,7 @@
 //! [`lateness`]).
 
 mod bad_input;
+mod closed;
 mod command;
 mod exclusion;
 mod host;

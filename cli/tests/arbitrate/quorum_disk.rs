@@ -55,6 +55,22 @@ fn the_agent_starts_stops_and_knows_whether_it_runs() {
 }
 
 #[test]
+fn a_successor_leaves_the_disk_reserved_and_the_next_node_starts() {
+    retry_if_late(|| {
+        let world = World::new();
+        let mut lost = world.start(3, &[], &[]);
+        lost.until("owner");
+        drop(lost);
+        for node in [1, 2] {
+            assert_eq!(world.agent_exit_code(node, "start"), 0);
+            assert_eq!(world.agent_exit_code(node, "stop"), 0);
+            assert_eq!(world.agent_exit_code(node, "monitor"), 7);
+            assert_eq!(world.registrations(), 1);
+        }
+    });
+}
+
+#[test]
 fn monitor_reports_not_running_after_disk_loss() {
     retry_if_late(|| {
         let world = World::new();

@@ -209,6 +209,7 @@ pub(super) fn stop_event(why: &Stopped, cluster: ClusterTag) -> What {
     What::Stopped {
         reason: reason.to_owned(),
         words: why.to_string(),
+        kept_reserved: false,
         holder: held.map(|held| convert_holder(held, cluster)),
     }
 }
@@ -244,6 +245,7 @@ pub(super) fn hand_over_event(lost: &Stopped, cluster: ClusterTag) -> What {
     What::Stopped {
         reason: "parked".to_owned(),
         words: words.to_owned(),
+        kept_reserved: false,
         holder: held.map(|held| convert_holder(held, cluster)),
     }
 }

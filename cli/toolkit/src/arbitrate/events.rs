@@ -509,6 +509,14 @@ events! {
     /// The frozen command continues.
     CommandThawed => line("thawed", HEALTHY_STYLE, "no other node has held the disk: the command continues");
 
+    /// `--freeze-for` has stopped protecting the command, or protects it again.
+    FreezeProtection {
+        /// Whether the command would survive a pause of the disk that began now.
+        active: bool,
+        /// A description, with the cause and the cure while the protection is off.
+        words: String,
+    } => line("freezing", if *active { HEALTHY_STYLE } else { WARNING_STYLE }, words);
+
     /// TERM was sent to the command.
     CommandTerminating {
         /// The reason for stopping the command.
@@ -553,8 +561,13 @@ events! {
         words: String,
         /// The current holder, if known.
         holder: Option<Holder>,
+        /// Whether this node has left its reservation in place instead of releasing it, because it
+        /// found the disk reserved and an earlier owner may still have queued writes.
+        #[serde(default)]
+        kept_reserved: bool,
     } => {
         let (label, style) = match reason.as_str() {
+            "released" | "withdrawn" if *kept_reserved => ("stopped", HEALTHY_STYLE),
             "released" | "withdrawn" | "parked" => ("released", HEALTHY_STYLE),
             "not-taken" => ("not taken", WARNING_STYLE),
             "refused" => ("REFUSED", ERROR_STYLE),

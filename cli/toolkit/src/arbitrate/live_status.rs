@@ -108,6 +108,10 @@ impl LiveStatus {
                 state.stage = Stage::Owner;
                 state.ownership = ownership();
             }
+            What::FreezeProtection { active, .. } => {
+                state.presence.is_freezing_off = !active;
+                changed = true;
+            }
             What::Retaken { key } => {
                 state.presence.key = Some(key.clone());
                 state.ownership = ownership();
@@ -138,6 +142,7 @@ impl LiveStatus {
             What::Stopped { .. } => {
                 state.stage = Stage::Over;
                 state.ownership = None;
+                state.presence.is_freezing_off = false;
             }
             _ => {}
         }
@@ -294,6 +299,7 @@ mod tests {
                 reason: String::new(),
                 words: String::new(),
                 holder: None,
+                kept_reserved: false,
             }
         ));
         assert_eq!(status.presence().state, "over");

@@ -20,7 +20,7 @@ mod live_status;
 mod log_verifier;
 mod mount;
 mod outcome;
-mod phrases;
+pub(crate) mod phrases;
 mod printer;
 mod quorum_log;
 pub(crate) mod record;
@@ -54,7 +54,7 @@ use systemd::ServiceManager;
 #[command(after_help = "\
 Examples:
   qctl arbitrate /dev/disk/by-id/wwn-0x5000c500a1b2c3d4
-      take the disk and keep it; Ctrl-C releases it
+      take the disk and keep it until Ctrl-C
   qctl arbitrate --again /dev/sdb -- /usr/local/bin/db-server
       run a server on whichever node owns the disk
   qctl arbitrate --again --freeze-for 90s /dev/sdb -- db-server
@@ -71,9 +71,10 @@ running. CMD and its descendants exit with qctl, even if qctl is killed. If the
 disk is lost, they receive TERM, then KILL after the grace period, before
 another node can become the owner.
 
-When CMD exits, the disk is released, or parked with --log. A waiting node
-checks for a parked disk ten times per defend interval, and immediately on
-SIGUSR1.
+When CMD exits, a disk that this node found free is released. A disk that it
+found reserved stays so, against an earlier owner's queued writes, and the next
+node takes it as usual. With --log, the disk is parked. A waiting node checks
+for a parked disk ten times per defend interval, and immediately on SIGUSR1.
 
 Exit status:
   0    stopped cleanly
@@ -122,7 +123,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DURATION", requires = "command", conflicts_with = "watchdog",
           value_parser = crate::common::args::parse_positive_duration)]
     freeze_for: Option<Duration>,
-    /// Take the disk only if it has no holder
+    /// Take the disk only if it has no holder. A node that has stopped may still be the holder
     #[arg(long)]
     no_preempt: bool,
     /// PREEMPT instead of PREEMPT AND ABORT, for targets that hang in the latter
@@ -147,7 +148,7 @@ pub(crate) struct Args {
     log: Option<quorum_log::LogLocation>,
     /// Mount this file system after winning the disk and before CMD starts, and unmount it after
     /// CMD exits. If qctl is killed, its next start removes the mount. The log may be a file in it;
-    /// a clean stop then releases the disk, because no other node could read the parked mark
+    /// a clean stop then does not park the disk, because no other node could read the mark
     #[arg(long, value_name = "DEVICE:DIR")]
     mount: Option<mount::Mount>,
     /// Time between TERM and KILL when CMD is stopped. Capped by the timings when the disk is lost

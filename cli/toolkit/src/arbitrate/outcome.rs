@@ -18,6 +18,8 @@ pub(super) struct FinalState<'a> {
     pub(super) had_command: bool,
     /// The command's exit status, if it has exited.
     pub(super) status: Option<u8>,
+    /// Whether `--no-preempt` was given.
+    pub(super) no_preempt: bool,
     /// Whether `--wait=DURATION` expired.
     pub(super) wait_expired: bool,
     /// The reservation holder when the wait for the disk expired, if the disk reports one.
@@ -79,7 +81,7 @@ impl FinalState<'_> {
         if let Some(why) = self.watchdog {
             return Err(Failure::new(
                 Exit::CannotOpen,
-                format!("released the disk because the watchdog is unusable: {why}"),
+                format!("gave up the disk because the watchdog is unusable: {why}"),
                 "free the watchdog, choose a slower --profile, or omit --watchdog",
             ));
         }
@@ -114,13 +116,15 @@ impl FinalState<'_> {
     }
 
     fn not_taken_error(&self, holder: Option<&Reservation>) -> Failure {
+        let or = if self.no_preempt {
+            "omit --no-preempt: a node that has stopped may still be the holder"
+        } else {
+            "contend until it is free: --wait"
+        };
         Failure::new(
             Exit::Conflict,
             format!("another node holds the disk{}", holder_suffix(holder)),
-            format!(
-                "{}, or contend until it is free: --wait",
-                self.show_disk_hint()
-            ),
+            format!("{}, or {or}", self.show_disk_hint()),
         )
     }
 
@@ -158,7 +162,7 @@ impl FinalState<'_> {
                 message,
                 format!(
                     "{hint}; use the same --cluster and --profile on every node, or take the disk from \
-                     its current user with --evict-foreign"
+                     its current user, or from one that has stopped, with --evict-foreign"
                 ),
             ),
             Refused::DuplicateNode { .. } => Failure::new(
@@ -251,6 +255,7 @@ mod tests {
             held: true,
             had_command: false,
             status: None,
+            no_preempt: false,
             wait_expired: false,
             holder: None,
             last_error: None,

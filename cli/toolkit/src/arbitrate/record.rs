@@ -247,6 +247,10 @@ mod tests {
             },
             What::CommandFrozen,
             What::CommandThawed,
+            What::FreezeProtection {
+                active: false,
+                words: text(),
+            },
             What::Again {
                 why: text(),
                 in_ms: 300.0,
@@ -262,6 +266,7 @@ mod tests {
                 reason: "deposed".to_owned(),
                 words: text(),
                 holder: holder(),
+                kept_reserved: false,
             },
             What::Ended {
                 code: 106,

@@ -34,8 +34,8 @@ Measures three things:
   take       One contender takes a free disk, and its commands are counted.
   hand-over  The owner is asked to stop, and the next node takes the disk. With
              a quorum log, the owner parks; the others are notified (SIGUSR1)
-             or detect it by polling. Without a log, the owner releases the
-             disk, and the next node waits as it would for a failed owner.
+             or detect it by polling. Without a log, the next node waits as it
+             would for a failed owner.
   defence    The owner defends the disk against all other contenders while its
              CPU time, memory and clean rounds are recorded.
 
@@ -230,7 +230,7 @@ impl Bench<'_> {
         pool.stop_all(Some(owner))
     }
 
-    /// Measures hand-overs in which the owner releases the disk, then measures how the last owner
+    /// Measures hand-overs without a log, then measures how the last owner
     /// defends it.
     fn measure_contest(
         &mut self,

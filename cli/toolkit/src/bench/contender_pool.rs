@@ -201,13 +201,6 @@ impl<'a> ContenderPool<'a> {
         self.wait_for_exit(node)
     }
 
-    /// Takes and releases a disk that the last owner left reserved for a hand-over.
-    pub(super) fn release_parked_disk(&mut self) -> Result<(), Failure> {
-        self.start(1, false)?;
-        self.wait_for_new_owner(None)?;
-        self.stop(1).map(|_code| ())
-    }
-
     /// Stops the waiting nodes before the owner, so that none of them takes the disk.
     pub(super) fn stop_all(&mut self, owner: Option<u8>) -> Result<(), Failure> {
         let waiting: Vec<u8> = self

@@ -190,9 +190,9 @@ impl Args {
             outcome.series.push(series);
             outlasted = Some(check);
         }
-        if terms.log.is_some() {
-            // The last owner left the disk reserved for a hand-over, so release the disk now.
-            ContenderPool::new(&mut contest, &site, &without_log).release_parked_disk()?;
+        // The last owner has left the disk reserved, and the peers need a free one.
+        if !self.contended.peer.is_empty() {
+            site.remove_leftovers()?;
         }
         outcome.peers = peer::figures(
             &self.contended.peer,

@@ -1,4 +1,4 @@
-//! Removes the keys and reservations of contenders that did not stop cleanly.
+//! Removes the keys and reservations that contenders have left.
 
 use super::node::ContenderOptions;
 use super::test_disk::CLUSTER;

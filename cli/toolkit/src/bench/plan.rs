@@ -76,7 +76,8 @@ pub fn refusals(session: &Session, condition: &Condition, mode: Mode) -> Vec<Str
         Some(reading) => {
             let state = &reading.state;
             if state.reservation.is_some() || !state.registrations.is_empty() {
-                refusals.push("the disk has registered keys or a reservation".to_owned());
+                let why = "the disk has registered keys or a reservation (see `qctl disk show`)";
+                refusals.push(why.to_owned());
             }
         }
         None if mode == Mode::Persistent => {

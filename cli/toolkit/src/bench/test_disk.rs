@@ -242,6 +242,16 @@ impl TestDisk {
         Session::open_for(Purpose::Verb, None, &arg, &global)
     }
 
+    /// Removes the keys and the reservation of the contenders, which must have stopped.
+    pub(super) fn remove_leftovers(&self) -> Result<(), Failure> {
+        let Some(leftovers) = self.leftovers else {
+            return Ok(());
+        };
+        let mut session = self.inspect(self.name())?;
+        let _notice = SlowNotice::new("removing the benchmark's reservations".to_owned());
+        leftovers.remove(&mut session)
+    }
+
     /// Returns whether the disk is emulated locally, so that no other host can be affected.
     const fn is_emulated_here(&self) -> bool {
         self.served.is_some() || matches!(self.way, AccessMethod::Emulated)
@@ -252,12 +262,9 @@ impl Drop for TestDisk {
     fn drop(&mut self) {
         // The other host's contender must end first, or it would register again.
         self.remote = None;
-        let Some(leftovers) = self.leftovers.filter(|_| self.served.is_none()) else {
-            return;
-        };
-        let session = self.inspect(self.name());
-        let _notice = SlowNotice::new("removing the benchmark's reservations".to_owned());
-        if let Err(failure) = session.and_then(|mut session| leftovers.remove(&mut session)) {
+        if self.served.is_none()
+            && let Err(failure) = self.remove_leftovers()
+        {
             output::print_warning(&format!(
                 "keys or a reservation may remain: {}; check with `qctl disk show {}`",
                 failure.message,

@@ -162,7 +162,7 @@ fn stop(owner: &Presence) -> Result<(), Failure> {
         Signal::SIGTERM
     };
     let sent = kill(Pid::from_raw(owner.pid), signal);
-    // An arbiter that has already exited has released the disk.
+    // An arbiter that has already exited has given up the disk.
     sent.or_else(|errno| {
         if errno == Errno::ESRCH {
             Ok(())
@@ -202,7 +202,7 @@ fn wait_for_next_owner(owner: &Presence, end: Duration, context: &Context) -> Re
     }
     Err(Failure::new(
         Exit::TimedOut,
-        format!("{} was released, but {why}", owner.disk),
+        format!("the owner of {} has stopped, but {why}", owner.disk),
         "start qctl arbitrate --wait on the node that should take the disk",
     )
     .outcome(Outcome::Done))

@@ -4,9 +4,12 @@
 //! This command opens no disk and sends nothing to one. The data comes from this host's arbiters.
 
 use super::json;
+use crate::arbitrate::phrases::describe_protection;
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
-use crate::common::output::{DETAIL_STYLE, HEADING_STYLE, HEALTHY_STYLE, Output, Report};
+use crate::common::output::{
+    DETAIL_STYLE, HEADING_STYLE, HEALTHY_STYLE, Output, Report, WARNING_STYLE,
+};
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::internal::presence::{self, Presence};
 use schemars::JsonSchema;
@@ -129,6 +132,9 @@ struct HeldDisk<'a> {
     by: Program,
     #[schemars(range(min = 1))]
     pid: Option<i32>,
+    /// Why `--freeze-for` does not protect the command at present, and what to do. Null if it
+    /// does, or is not used.
+    freeze_protection_off: Option<&'static str>,
 }
 
 impl Report for List {
@@ -151,6 +157,7 @@ impl Report for List {
                 waiting: &presence.waiting,
                 by: *by,
                 pid: (presence.pid > 0).then_some(presence.pid),
+                freeze_protection_off: protection_warning(presence),
             });
         let document = Document {
             disks: disks.collect(),
@@ -187,9 +194,19 @@ impl Report for List {
             if !presence.waiting.is_empty() {
                 writeln!(page, "waiting     {}", format_nodes(&presence.waiting))?;
             }
+            if let Some(warning) = protection_warning(presence) {
+                writeln!(
+                    page,
+                    "{WARNING_STYLE}warning{WARNING_STYLE:#}     {warning}"
+                )?;
+            }
         }
         Ok(())
     }
+}
+
+fn protection_warning(presence: &Presence) -> Option<&'static str> {
+    presence.is_freezing_off.then(|| describe_protection(false))
 }
 
 /// Formats a list of node numbers.

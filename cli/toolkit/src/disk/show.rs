@@ -3,6 +3,7 @@
 
 use super::condition::Condition;
 use super::contents::{self, ContentSummary};
+use super::freeing::Freeing;
 use super::recorded::{LogProbe, LogSummary};
 use super::session::{DiskArg, DiskInfo, Session};
 use super::{capabilities, json, pr, view};
@@ -104,6 +105,7 @@ struct ShowReport {
     condition: Condition,
     content: Option<Contents>,
     recorded: LogProbe,
+    freeing: Option<Freeing>,
     /// The effect of preempting each key that does not belong to this host.
     preempts: Vec<(Key, Vec<String>)>,
     /// Whether `preempts` describes PREEMPT AND ABORT rather than PREEMPT.
@@ -130,6 +132,7 @@ impl ShowReport {
             usages: session.disk.usages.clone(),
             remarks: session.disk.remarks.clone(),
             capabilities,
+            freeing: (condition.reading()).and_then(|reading| Freeing::of(session, reading)),
             preempts: predict_preempt_effects(&condition, abort),
             abort,
             condition,
@@ -169,6 +172,8 @@ pub(crate) struct Document<'a> {
     remarks: &'a [String],
     capabilities: Option<capabilities::Supported>,
     state: json::State,
+    /// How to free the disk, if a `qctl` node holds it; null otherwise.
+    freeing: Option<&'a Freeing>,
     /// What the disk contains; null if it does not respond.
     content: Option<ContentSummary>,
     /// The owner and timings in the quorum log on the raw disk; null if no log was found.
@@ -205,6 +210,7 @@ impl Report for ShowReport {
             remarks: &self.remarks,
             capabilities: self.capabilities.map(Into::into),
             state: (&self.condition).into(),
+            freeing: self.freeing.as_ref(),
             content: self.content.as_ref().map(Into::into),
             log: self.recorded.summary(),
             log_unknown: self.recorded.failure_reason(),
@@ -245,6 +251,9 @@ impl Report for ShowReport {
             writeln!(page, "content     {content}")?;
         }
         self.recorded.text(page)?;
+        if let Some(freeing) = &self.freeing {
+            freeing.write_text(page)?;
+        }
         let verb = if self.abort {
             "PREEMPT AND ABORT"
         } else {

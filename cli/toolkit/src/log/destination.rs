@@ -620,7 +620,7 @@ fn confirm(
         let next = if plan.place.is_unit {
             let disk = quoted(&name);
             format!(
-                "no option overrides this; qctl disk show {disk}   (who registered the keys)\n\
+                "no option overrides this; qctl disk show {disk}   (who registered the keys, and what to check)\n\
                  if you are sure that the disk is no longer in use, remove the keys:\n\
                  qctl disk pr clear {disk} --unregistered --yes\n\
                  or, if this host holds the reservation:\n\

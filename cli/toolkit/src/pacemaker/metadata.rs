@@ -69,7 +69,7 @@ pub(super) const QUORUM_DISK_AGENT_XML: &str = r#"<?xml version="1.0"?>
 <!DOCTYPE resource-agent SYSTEM "ra-api-1.dtd">
 <resource-agent name="QuorumDisk" version="1.0">
 <version>1.0</version>
-<longdesc lang="en">Takes a shared disk for the node on which it is started, by persistent reservations or SCSI-2 RESERVE, and keeps it there: the disk refuses the writes of every other node. What needs the disk is ordered after it, and placed with it.</longdesc>
+<longdesc lang="en">Takes a shared disk for the node on which it is started, by persistent reservations or SCSI-2 RESERVE, and keeps it there: the disk refuses the writes of every other node. What needs the disk is ordered after it, and placed with it. A node that found the disk reserved leaves it reserved when it stops, against the queued writes of an earlier owner.</longdesc>
 <shortdesc lang="en">Keeps a shared disk for one node</shortdesc>
 <parameters>
 <parameter name="disk" unique="1" required="1">

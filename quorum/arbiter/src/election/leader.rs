@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex};
 
 /// One term of leadership. Threads and tasks can share it by reference.
 ///
-/// Dropping it releases the disk in the background, and the next leader waits as after a crash.
+/// Dropping it gives up the disk in the background, and the next leader waits as after a crash.
 /// Requests that have not begun then fail. [`Self::resign`] avoids both.
 ///
 /// ```

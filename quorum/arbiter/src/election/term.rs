@@ -233,7 +233,17 @@ impl<S> Term<'_, S> {
         reason = "most notices are only logged"
     )]
     fn on_notice(&mut self, Notice { at, what }: Notice) {
-        self.candidate.events.emit(level_of(&what), &what);
+        let is_release = matches!(
+            what,
+            ArbiterEvent::Arbitration(Event::Stopped(Stopped::Released { .. }))
+        );
+        if is_release && has_kept_disk_closed(&self.arbiter) {
+            let text = "the disk stays reserved, because an earlier leader may still have queued \
+                writes; the next node takes it as usual";
+            self.candidate.events.emit(Level::Info, text);
+        } else {
+            self.candidate.events.emit(level_of(&what), &what);
+        }
         if let ArbiterEvent::Arbitration(event) = &what {
             self.listing.update(self.candidate, at, event);
             self.following
@@ -304,7 +314,8 @@ impl<S> Term<'_, S> {
                 let is_clean = matches!(
                     why,
                     Stopped::Parked | Stopped::Withdrawn | Stopped::Released { confirmed: true }
-                ) || has_kept_disk_closed(&self.arbiter);
+                ) || matches!(why, Stopped::Released { .. })
+                    && has_kept_disk_closed(&self.arbiter);
                 if !is_clean && !handed_over {
                     self.failure.get_or_insert_with(|| Error::from_stop(&why));
                 }

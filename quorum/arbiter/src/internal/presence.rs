@@ -82,6 +82,9 @@ pub struct Presence {
     /// Whether the process hands the disk over on SIGUSR2, and then contends again.
     #[serde(default)]
     pub contends_again: bool,
+    /// Whether the process has `--freeze-for`, but could not resume after a pause of the disk.
+    #[serde(default)]
+    pub is_freezing_off: bool,
 }
 
 impl Presence {

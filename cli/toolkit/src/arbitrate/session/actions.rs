@@ -69,7 +69,7 @@ impl Session<'_> {
                 let what = if handed_over {
                     event_text::hand_over_event(&why, self.cluster)
                 } else {
-                    event_text::stop_event(&why, self.cluster)
+                    self.stop_event(&why)
                 };
                 self.print_at(instant_to_moment(at), what);
             }
@@ -80,7 +80,7 @@ impl Session<'_> {
             }
             TenancyOutput::TellLogHangs => {
                 self.print_remark(
-                    "the log is not responding; releasing the disk without updating the log",
+                    "the log is not responding; giving up the disk without updating the log",
                 );
             }
             TenancyOutput::TellAllHangs => {
@@ -115,7 +115,7 @@ impl Session<'_> {
                 notify_stopping(self.args.grace + RELEASE_MARGIN);
             }
             Phase::Releasing => {
-                manager.set_status("releasing the disk");
+                manager.set_status("giving up the disk");
                 notify_stopping(RELEASE_MARGIN);
             }
             Phase::Losing => {

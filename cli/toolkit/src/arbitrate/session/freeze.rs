@@ -1,7 +1,9 @@
 //! `--freeze-for`: connects the keeper's freezer and the arbiter's resumed terms to `Tenancy`.
 
 use super::{Message, Session};
-use quorum_arbiter::arbiter::internal::{access_right_of, end_term};
+use crate::arbitrate::phrases::describe_protection;
+use crate::arbitrate::record::What;
+use quorum_arbiter::arbiter::internal::{access_right_of, can_outlast_pause, end_term};
 use quorum_arbiter::arbiter::now;
 use quorum_protocol::tenancy::Input;
 use quorum_protocol::tenancy::internal::{FreezeInput, FreezeOutput, handle_freeze, poll_freeze};
@@ -19,6 +21,18 @@ impl Session<'_> {
             if let Some(command) = &self.command {
                 command.follow(ownership);
             }
+        }
+    }
+
+    /// Reports when `--freeze-for` stops protecting the command, and when it does so again.
+    pub(super) fn report_protection(&mut self) {
+        let (Some(_), Some(ownership)) = (self.args.freeze_for, self.arbiter.ownership()) else {
+            return;
+        };
+        let active = can_outlast_pause(&ownership);
+        if std::mem::replace(&mut self.is_protected, active) != active {
+            let words = describe_protection(active).to_owned();
+            self.print(What::FreezeProtection { active, words });
         }
     }
 

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | this one | the main loop, which translates messages to inputs |
 //! | `actions` | executes outputs on the arbiter, the disk and the service manager |
+//! | `closed` | a disk that stays reserved after this node has stopped |
 //! | `command` | the command that runs while this node owns the disk |
 //! | `freeze` | freezing and thawing that command |
 //! | `start` | prerequisites for starting |
@@ -20,6 +21,7 @@
 //! * This loop feeds the arbiter, so an owner whose `qctl` hangs stops itself.
 
 mod actions;
+mod closed;
 mod command;
 mod freeze;
 mod start;
@@ -126,6 +128,8 @@ struct Session<'a> {
     command: Option<SupervisedCommand>,
     /// The number of the arbiter's term, which increases when it resumes after a pause.
     term: u64,
+    /// Whether the command would survive a pause under `--freeze-for`, as last reported.
+    is_protected: bool,
     signals: &'a Arc<Signals>,
     signalled_at: Option<Instant>,
     history: History,
@@ -194,6 +198,7 @@ pub(super) fn run(
         outlasts_pauses: args.freeze_for.is_some(),
         keeps_disk_closed: true,
     };
+    let warning = closed::warning_for_mount(args, config.mode);
     let runtime_dir = setup.settings.runtime_dir.clone();
     let lun = setup.log.as_ref().and_then(LogAccess::lun);
     let reader = setup.log.as_ref().map(LogAccess::reader);
@@ -224,6 +229,7 @@ pub(super) fn run(
         claim_result: None,
         command: None,
         term: 1,
+        is_protected: true,
         signals,
         signalled_at: None,
         history: History::default(),
@@ -231,7 +237,7 @@ pub(super) fn run(
         arbiter,
     };
     session.print_at(began, setup.started);
-    for text in setup.remarks {
+    for text in setup.remarks.into_iter().chain(warning) {
         session.print(What::Remark { text });
     }
     if let Some(device) = &setup.device
@@ -400,11 +406,15 @@ impl Session<'_> {
                 self.step(Input::Held);
             }
             Event::Retaken { .. } => self.step(Input::Retaken),
-            Event::Owner { .. } => self.step(Input::Owner),
+            Event::Owner { .. } => {
+                self.report_protection();
+                self.step(Input::Owner);
+            }
             Event::Defended { proved_at } => {
                 self.history.clean_rounds += 1;
                 let proved_at = *proved_at;
                 self.step(Input::Defended { proved_at });
+                self.report_protection();
             }
             Event::Lost { .. } => self.manager.set_status("another node holds the disk"),
             _ => {}
@@ -508,12 +518,14 @@ impl Session<'_> {
 
     fn finish(mut self, times: &Times, context: &mut Context) -> Attempt {
         let tenancy = self.tenancy.term_history().clone();
+        let stopped = tenancy.stopped.as_ref().map(|why| self.as_requested(why));
         let ending = FinalState {
             disk: &self.args.disk,
-            stopped: tenancy.stopped.as_ref(),
+            stopped: stopped.as_ref(),
             held: tenancy.held,
             had_command: !self.args.command.is_empty(),
             status: tenancy.status,
+            no_preempt: self.args.no_preempt,
             wait_expired: tenancy.waited_out,
             holder: self.history.holder.as_ref(),
             last_error: self.history.last_error.as_deref(),

@@ -350,7 +350,7 @@ impl Args {
                         view::describe_reservation(state.reservation.as_ref())
                     ),
                     format!(
-                        "qctl disk show {0}   (shows who uses it); remove keys left by a killed check with \
+                        "qctl disk show {0}   (shows who uses it, and how to free it after qctl); remove keys left by a killed check with \
                          `qctl disk check {0} --cleanup`",
                         quoted(&disk)
                     ),

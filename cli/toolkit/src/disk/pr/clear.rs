@@ -13,7 +13,7 @@ use crate::common::words::quoted;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::change::{self, Change, Sender, Step};
 use crate::disk::condition::{self, Admission, Condition};
-use crate::disk::plan::Consent;
+use crate::disk::plan::{Consent, is_unstable_name};
 use crate::disk::session::{Reading, Session};
 use crate::disk::{guard, temporary_key, view};
 use quorum_arbiter::internal::classify::KeyFormat;
@@ -154,8 +154,7 @@ impl Args {
             prepared.remedy = Some(remedy.to_owned());
         }
         let found = actor::find(session, reading, None).ok();
-        if let Some(actor) = found.filter(|actor| !session.may_be_unregistered(reading, actor.path))
-        {
+        if let Some(actor) = certain_actor(session, reading) {
             // An arbiter running on this same nexus would not defend the disk by removing our key,
             // because it uses the same key.
             let holds = state.reservation.and_then(|held| held.key) == Some(actor.key);
@@ -233,6 +232,29 @@ impl Args {
             ));
         }
     }
+}
+
+/// Returns the command that clears the disk from this host.
+pub(in crate::disk) fn clear_command(session: &Session, reading: &Reading) -> String {
+    let is_holder = |actor: Actor| reading.state.is_held_by(actor.key);
+    let option = if certain_actor(session, reading).is_some_and(is_holder) {
+        ""
+    } else {
+        " --unregistered"
+    };
+    let wwid = session.disk.identity.wwid.as_ref();
+    let wwid = wwid.filter(|_| is_unstable_name(session.name()));
+    let wwid = wwid.map_or_else(String::new, |wwid| format!(" --wwid {}", quoted(wwid)));
+    format!(
+        "qctl disk pr clear {}{option}{wwid} --yes",
+        quoted(session.name())
+    )
+}
+
+/// Returns a path of this host that is known to be registered.
+fn certain_actor(session: &Session, reading: &Reading) -> Option<Actor> {
+    let found = actor::find(session, reading, None).ok();
+    found.filter(|actor| !session.may_be_unregistered(reading, actor.path))
 }
 
 /// Fails if another nexus has a SCSI-2 reservation. Some targets then report an empty state, and

@@ -16,6 +16,8 @@ pub(crate) mod results;
 mod script;
 mod unregister;
 
+pub(super) use clear::clear_command;
+
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use action::{Action, Operation, Query};

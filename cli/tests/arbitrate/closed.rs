@@ -1,0 +1,145 @@
+//! A node that found the disk reserved leaves it reserved, and what can follow that.
+
+use super::world::{RunningProcess, World};
+use crate::lateness::retry_if_late;
+use nix::sys::signal::Signal;
+use serde_json::Value;
+use std::process::Command;
+
+impl World {
+    /// Leaves the disk reserved by node 1, which is killed.
+    fn lose_an_owner(&self) {
+        let mut lost = self.start(1, &[], &[]);
+        lost.until("owner");
+        lost.signal(Signal::SIGKILL);
+        lost.wait_for_exit();
+    }
+
+    /// Creates a disk that node 2 has taken over and left reserved.
+    fn closed() -> Self {
+        let world = Self::new();
+        world.lose_an_owner();
+        let mut successor = world.start(2, &[], &["sh", "-c", "exit 7"]);
+        assert_stays_reserved(&mut successor, "released", 7);
+        world
+    }
+
+    fn show(&self, node: u8) -> Value {
+        let mut show = Command::new(env!("CARGO_BIN_EXE_qctl"));
+        let shown = show.args(["--json", "disk", "show", &self.disk(node)]);
+        serde_json::from_slice(&shown.output().unwrap().stdout).unwrap()
+    }
+}
+
+fn assert_stays_reserved(qctl: &mut RunningProcess, reason: &str, code: i32) {
+    let stopped = qctl.until("stopped");
+    assert_eq!(stopped["reason"], reason);
+    assert_eq!(stopped["kept_reserved"], true);
+    let words = stopped["words"].as_str().unwrap();
+    assert!(words.contains("stays reserved"), "{words}");
+    assert_eq!(qctl.wait_for_exit().0, Some(code));
+}
+
+#[test]
+fn every_later_owner_stops_cleanly_and_leaves_the_disk_reserved() {
+    retry_if_late(|| {
+        let world = World::closed();
+        let mut next = world.start(3, &[], &[]);
+        next.until("owner");
+        next.signal(Signal::SIGTERM);
+        assert_stays_reserved(&mut next, "released", 0);
+        assert_eq!(world.show(1)["freeing"]["node"], 3);
+    });
+}
+
+#[test]
+fn a_restarted_holder_that_withdraws_leaves_the_disk_reserved() {
+    retry_if_late(|| {
+        let world = World::new();
+        let slow = ["--profile=classic"];
+        let mut first = world.start(1, &slow, &[]);
+        first.until("held");
+        first.signal(Signal::SIGKILL);
+        first.wait_for_exit();
+        // As after a reboot, the node does not know that the holder's key is its own.
+        std::fs::remove_dir_all(world.file("run")).unwrap();
+        let mut again = world.start(1, &slow, &[]);
+        again.until("waiting");
+        again.signal(Signal::SIGTERM);
+        assert_stays_reserved(&mut again, "withdrawn", 0);
+        assert_eq!(world.show(2)["freeing"]["node"], 1);
+    });
+}
+
+#[test]
+fn a_successor_that_cannot_write_its_mark_leaves_the_disk_reserved() {
+    retry_if_late(|| {
+        let world = World::new();
+        world.create_log("qctl");
+        let mut first = world.start(1, &["--log=disk"], &["true"]);
+        assert_eq!(first.wait_for_exit().0, Some(0));
+        let options = ["--log=disk", "--fault", "at 3 WRITE: sense 03/0c/00"];
+        let mut successor = world.start(2, &options, &["true"]);
+        assert!(successor.until("log-parked")["error"].is_string());
+        assert_stays_reserved(&mut successor, "released", 0);
+    });
+}
+
+#[test]
+fn the_command_that_disk_show_prints_frees_the_disk() {
+    for (node, is_holder) in [(2, true), (3, false)] {
+        retry_if_late(|| {
+            let world = World::closed();
+            let shown = world.show(node);
+            let command = shown["freeing"]["command"].as_str().unwrap();
+            assert_eq!(!command.contains("--unregistered"), is_holder, "{command}");
+            let line = command.replacen("qctl", "\"$0\"", 1);
+            let mut shell = Command::new("sh");
+            let freed = shell.args(["-c", &line, env!("CARGO_BIN_EXE_qctl")]);
+            let freed = freed.output().unwrap();
+            assert!(freed.status.success(), "{freed:?}");
+            assert_eq!(world.show(node)["freeing"], Value::Null);
+            let mut next = world.start(4, &["--no-preempt"], &["true"]);
+            assert_eq!(next.until("stopped")["kept_reserved"], false);
+            assert_eq!(world.registrations(), 0);
+        });
+    }
+}
+
+#[test]
+fn a_start_that_the_reservation_refuses_names_an_option_that_works() {
+    retry_if_late(|| {
+        let world = World::closed();
+        let (code, printed) = world.start(3, &["--no-preempt"], &[]).wait_for_exit();
+        assert_eq!(code, Some(24));
+        assert!(printed.contains("omit --no-preempt"), "{printed}");
+        let (code, printed) = world.start(2, &["--cluster=new"], &[]).wait_for_exit();
+        assert_eq!(code, Some(113));
+        assert!(printed.contains("--evict-foreign"), "{printed}");
+        for (node, cluster) in [(2, "--cluster=new"), (3, "--cluster=newer")] {
+            let mut next = world.start(node, &[cluster, "--evict-foreign"], &["true"]);
+            assert_stays_reserved(&mut next, "released", 0);
+        }
+    });
+}
+
+#[test]
+fn a_mount_on_a_disk_that_cannot_stay_closed_begins_with_a_warning() {
+    for (option, expected) in [
+        ("--mode=scsi2", true),
+        ("--accept-no-aptpl", true),
+        ("--mode=pr", false),
+    ] {
+        let world = World::new();
+        let mount = format!("--mount=/dev/null:{}", world.directory().display());
+        let mut qctl = world.start(1, &[option, &mount, "--profile=classic"], &[]);
+        qctl.until("started");
+        qctl.signal(Signal::SIGTERM);
+        let printed = qctl.wait_for_exit().1;
+        assert_eq!(
+            printed.contains("reboot such a host"),
+            expected,
+            "{printed}"
+        );
+    }
+}

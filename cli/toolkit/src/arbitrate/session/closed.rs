@@ -1,0 +1,72 @@
+//! Reports a disk that this node leaves reserved, and warns if a disk cannot stay reserved.
+
+use super::Session;
+use crate::arbitrate::Args;
+use crate::arbitrate::event_text;
+use crate::arbitrate::record::What;
+use crate::common::words::quoted;
+use quorum_arbiter::arbiter::internal::has_kept_disk_closed;
+use quorum_protocol::arbitration::{Mode, Stopped};
+
+/// Returns the warning for a file system whose disk may open to the writes of a lost node.
+pub(super) fn warning_for_mount(args: &Args, mode: Mode) -> Option<String> {
+    args.mount.as_ref()?;
+    let when = if mode == Mode::Spc2 {
+        "a SCSI-2 reservation ends with every reset, and when its owner stops"
+    } else if args.accept_no_aptpl {
+        "a disk without APTPL forgets its reservation when it loses power"
+    } else {
+        return None;
+    };
+    Some(format!(
+        "{when}, and the queued writes of a host that lost the disk can then damage the file \
+         system; reboot such a host before its paths return"
+    ))
+}
+
+impl Session<'_> {
+    /// Returns the stop as a release would have reported it, if this node has left the disk
+    /// reserved on purpose. That is as clean a stop, and has the same reason and exit code.
+    pub(super) fn as_requested(&self, why: &Stopped) -> Stopped {
+        match why {
+            Stopped::Released { .. } if has_kept_disk_closed(&self.arbiter) => {
+                if self.tenancy.term_history().held {
+                    Stopped::Released { confirmed: true }
+                } else {
+                    Stopped::Withdrawn
+                }
+            }
+            Stopped::Released { .. }
+            | Stopped::NotTaken { .. }
+            | Stopped::Refused(_)
+            | Stopped::Deposed { .. }
+            | Stopped::SelfStop { .. }
+            | Stopped::Parked
+            | Stopped::Withdrawn => why.clone(),
+        }
+    }
+
+    /// Builds the event for the arbiter's stop, and reports a remaining reservation to systemd.
+    pub(super) fn stop_event(&self, why: &Stopped) -> What {
+        let mut event = event_text::stop_event(&self.as_requested(why), self.cluster);
+        if let What::Stopped {
+            words,
+            kept_reserved,
+            ..
+        } = &mut event
+            && has_kept_disk_closed(&self.arbiter)
+        {
+            self.manager.set_status("stopped; the disk stays reserved");
+            *kept_reserved = true;
+            if matches!(why, Stopped::Released { .. }) {
+                *words = format!(
+                    "the disk stays reserved, because an earlier owner may still have queued \
+                     writes; the next node takes it as usual, and `qctl disk show {}` explains how \
+                     to free it",
+                    quoted(&self.args.disk)
+                );
+            }
+        }
+        event
+    }
+}

@@ -1,0 +1,49 @@
+//! Explains the reservation of an arbiter that may have stopped, and how an operator frees it.
+
+use super::pr;
+use super::session::{Reading, Session};
+use quorum_protocol::arbitration::KeyParts;
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::io::{self, Write};
+
+/// How to free a disk that a `qctl` node holds. The disk does not show whether that node runs.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Freeing {
+    /// The holder's node number.
+    node: u8,
+    /// What to make sure of before running `command`.
+    checks: [&'static str; 2],
+    /// The command that frees the disk from this host.
+    command: String,
+}
+
+impl Freeing {
+    /// Returns the explanation, if the holder has the key of an arbiter.
+    pub(super) fn of(session: &Session, reading: &Reading) -> Option<Self> {
+        let holder = KeyParts::decode(reading.state.reservation?.key?)?;
+        Some(Self {
+            node: holder.node.0,
+            checks: [
+                "no host holds the disk or waits for it (`qctl disk held` on each)",
+                "every host that has lost it is off, has rebooted, or has contended for it since",
+            ],
+            command: pr::clear_command(session, reading),
+        })
+    }
+
+    pub(super) fn write_text(&self, page: &mut dyn Write) -> io::Result<()> {
+        writeln!(
+            page,
+            "holder      node {}, which may have stopped: qctl leaves a disk reserved, because a host that lost it \
+             earlier may still have queued writes. The next node takes the disk as usual",
+            self.node
+        )?;
+        let [first, second] = self.checks;
+        writeln!(
+            page,
+            "to free it  make sure that {first}, and that {second}; then run"
+        )?;
+        writeln!(page, "            {}", self.command)
+    }
+}
