@@ -102,6 +102,11 @@ pub fn end_term(arbiter: &Arbiter) {
     arbiter.alarm.ring();
 }
 
+/// Lets a later [`Arbiter::release`] open the disk despite [`ContendOptions::keeps_disk_closed`].
+pub fn allow_opening(arbiter: &Arbiter) {
+    arbiter.requests.may_open.store(true, Ordering::Release);
+}
+
 /// Returns whether the arbiter has stopped with its reservation in place, because of
 /// [`ContendOptions::keeps_disk_closed`]. Its last notice is then a release that is not confirmed.
 #[must_use]

@@ -13,6 +13,7 @@ pub(super) struct Requests {
     /// When the client last signalled that it is healthy, in nanoseconds on the arbiter's clock.
     fed_at: AtomicU64,
     pub(super) release: AtomicBool,
+    pub(super) may_open: AtomicBool,
     pub(super) park: AtomicBool,
     pub(super) handed_over: AtomicBool,
     pub(super) disk_was_reset: AtomicBool,
@@ -42,7 +43,10 @@ impl Requests {
         let take = |flag: &AtomicBool| flag.swap(false, Ordering::AcqRel);
         let fed_at = Duration::from_nanos(self.fed_at.load(Ordering::Acquire));
         let marks = || KeyMarks::from_bits(self.marks.load(Ordering::Acquire));
+        // A client allows opening before it releases, so the release is read first.
+        let releases = take(&self.release);
         let all = [
+            take(&self.may_open).then_some(Request::AllowOpening),
             take(&self.end_term).then_some(Request::EndTerm),
             take(&self.disk_was_reset).then_some(Request::DiskWasReset),
             take(&self.may_take).then_some(Request::AllowContending),
@@ -53,7 +57,7 @@ impl Requests {
             Some(Request::Fed(Instant::since_zero(fed_at))),
             take(&self.park).then_some(Request::Park),
             take(&self.handed_over).then_some(Request::HandedOver),
-            take(&self.release).then(|| Request::Release {
+            releases.then(|| Request::Release {
                 unresolved_write: log_paths.unresolved_write(),
             }),
         ];

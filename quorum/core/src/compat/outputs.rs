@@ -69,6 +69,7 @@ quorum_protocol::exhaustive! {
         Park,
         LookForMark,
         Report(transition: SlotTransition),
+        AllowOpening,
     }
 
     enum CopyAction from copies::Action {

@@ -69,7 +69,7 @@ impl Membership {
 
     /// Returns whether the local replica lacks the latest disk change, in which case this node
     /// starts no groups.
-    pub(super) fn lacks_the_latest_disk(&self) -> bool {
+    pub(crate) fn lacks_the_latest_disk(&self) -> bool {
         let disk = &self.quorum_disk;
         disk.own < disk.latest && self.is_enabled(Guard::LatestDiskCounts)
     }

@@ -396,6 +396,11 @@ impl Node {
         self.give_up_ownership(now, "the cluster has moved to another quorum disk");
     }
 
+    /// Returns whether a peer has reported a change of the quorum disk that the replica lacks.
+    pub(crate) fn knows_of_a_later_disk(&self) -> bool {
+        self.membership.lacks_the_latest_disk()
+    }
+
     pub(super) fn give_up_ownership(&mut self, now: Now, why: &str) {
         self.end_term(now, why);
         self.push(Output::Disk(DiskOrder::Withdraw));

@@ -67,6 +67,7 @@ impl World {
                     self.drive_arbiter(number, slot, Arbitration::allow_contending);
                 }
                 ContentionStep::Permit => self.drive_arbiter(number, slot, Arbitration::permit),
+                ContentionStep::AllowOpening => {}
                 ContentionStep::Release => self.send_to_arbiter(number, slot, Input::Release),
                 ContentionStep::Park => self.send_to_arbiter(number, slot, Input::Park),
                 ContentionStep::LookForMark => {

@@ -41,6 +41,8 @@ pub enum Step {
     LookForMark,
     /// Report this transition to the quorum disk manager.
     Report(SlotTransition),
+    /// Let the following [`Self::Release`] open even a disk that was found reserved.
+    AllowOpening,
 }
 
 /// A state transition of a slot. The driver reports it together with details from the arbiter.
@@ -122,6 +124,12 @@ impl Contention {
             ArbiterOrder::Withdraw | ArbiterOrder::Leave => {
                 self.wanted = false;
                 self.leaving |= order == ArbiterOrder::Leave;
+                let opens = self.running.then_some(Step::AllowOpening);
+                self.steps.extend(opens);
+                Step::Release
+            }
+            ArbiterOrder::StandDown => {
+                self.wanted = false;
                 Step::Release
             }
             ArbiterOrder::Park => {
@@ -221,7 +229,10 @@ fn end_reason(why: &Stopped) -> Ended {
             Ended::Silent(format!("the disk has not responded for {age:.1?}"))
         }
         Stopped::Parked => Ended::GivenAway("the disk was handed over".into()),
-        Stopped::Released { .. } => Ended::GivenAway("the disk was released".into()),
+        Stopped::Released { confirmed: true } => Ended::GivenAway("the disk was released".into()),
+        Stopped::Released { confirmed: false } => {
+            Ended::GivenAway("the disk was given up, and may still be reserved".into())
+        }
         Stopped::Withdrawn => {
             Ended::GivenAway("this node is no longer contending for the disk".into())
         }

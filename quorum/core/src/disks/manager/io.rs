@@ -76,6 +76,9 @@ pub enum ArbiterOrder {
     LookForMark,
     /// Withdraw permanently, and close the slot and its log.
     Leave,
+    /// Like [`Self::Withdraw`], but a disk that was found reserved stays reserved. The node that
+    /// lost it may still have queued writes.
+    StandDown,
 }
 
 /// A request to claim a log.

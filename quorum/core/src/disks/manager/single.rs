@@ -489,7 +489,7 @@ impl SingleDisk {
         match output {
             Way::StandInLine => cx.send_arbiter_order(self.slot, ArbiterOrder::StandInLine),
             Way::Contend => cx.send_arbiter_order(self.slot, ArbiterOrder::Contend),
-            Way::Withdraw => cx.send_arbiter_order(self.slot, ArbiterOrder::Withdraw),
+            Way::Withdraw => self.withdraw(cx),
             Way::TellHeld => self.report_held(cx),
             Way::TellLost => self.end_term(cx, DiskStatusUpdate::Lost),
             Way::ClaimLog => self.claim_log(cx),
@@ -535,6 +535,18 @@ impl SingleDisk {
                 }
             }
         }
+    }
+
+    /// Stops contending. The disk is opened only if no group has files on it: because the cluster
+    /// has left it, or because this node, which still wants to contend, has found its log empty.
+    fn withdraw(&self, cx: &mut Context<'_>) {
+        let is_former = self.has_left(cx) || cx.node.knows_of_a_later_disk();
+        let order = if is_former || self.intent != Intent::Nothing {
+            ArbiterOrder::Withdraw
+        } else {
+            ArbiterOrder::StandDown
+        };
+        cx.send_arbiter_order(self.slot, order);
     }
 
     fn search_for(&mut self, cx: &mut Context<'_>, place: DiskPlace, is_next: bool) {

@@ -51,6 +51,8 @@ pub enum Request {
         /// The path of a lost write that is not known to be fenced or drained.
         unresolved_write: Option<PathId>,
     },
+    /// Lets a later release open the disk, even if the arbiter is set up to keep it closed.
+    AllowOpening,
     /// See [`Input::Park`].
     Park,
     /// See [`Input::HandedOver`].

@@ -408,6 +408,11 @@ impl Inbox {
             Request::DiskWasReset => self.urgent.push_back(Step::DiskWasReset),
             Request::AllowContending => self.urgent.push_back(Step::AllowContending),
             Request::Permit => self.urgent.push_back(Step::Permit),
+            Request::AllowOpening => {
+                if let super::Machine::Persistent(machine) = &mut machine.0 {
+                    machine.allow_opening();
+                }
+            }
             Request::Park => self.parks = true,
             Request::HandedOver => self.is_handed_over = true,
             Request::Release { unresolved_write } => {

@@ -163,6 +163,12 @@ impl Persistent {
         matches!(self.closure, Closure::Kept)
     }
 
+    pub(crate) const fn allow_opening(&mut self) {
+        if !self.has_kept_disk_closed() {
+            self.closure = Closure::NotWanted;
+        }
+    }
+
     pub(super) fn leave(&mut self, after: AfterLeaving) {
         let keys = self.paths.own_keys();
         let stay = after.is_lost_race() && !self.dispatch.is_enabled(Guard::LoserUnregisters);

@@ -4,6 +4,7 @@
 use super::aptpl_consent::AptplConsent;
 use super::{DiskUpdate, Seat};
 use qlog::{Cluster, Format, Storage};
+use quorum_arbiter::arbiter::internal::allow_opening;
 use quorum_arbiter::arbiter::{
     Arbiter, ArbiterEvent, ContendOptions, Notice, Ownership, QuorumLog, Scheduling, Settings,
     StartError,
@@ -356,10 +357,11 @@ impl Worker {
                     marks: None,
                     scheduling: Scheduling::default(),
                     outlasts_pauses: false,
-                    keeps_disk_closed: false,
+                    keeps_disk_closed: true,
                 }),
                 ContentionStep::MayTake => self.with_arbiter(Arbiter::start_contending),
                 ContentionStep::Permit => self.with_arbiter(Arbiter::permit),
+                ContentionStep::AllowOpening => self.with_arbiter(allow_opening),
                 ContentionStep::Release => self.with_arbiter(Arbiter::release),
                 ContentionStep::Park => self.with_arbiter(Arbiter::park),
                 ContentionStep::LookForMark => self.with_arbiter(Arbiter::notify_handover),
