@@ -1,36 +1,34 @@
-//! Drives arbitration on each host. The production [`Contention`] decides when to start a new
-//! arbitration state machine. Each term of disk ownership has its own state machine.
+//! Drives arbitration on each host, as the service's contender does. The production [`Contention`]
+//! decides when to start an [`Arbiter`], of which each term of disk ownership has its own.
 
 use super::World;
-use super::step::Step;
-use crate::arbitration::disk::Nexus;
+use super::arbiter::Arbiter;
+use super::checkers::old_writes;
+use super::disk_commands::Client;
+use super::log_paths::LogPaths;
+use super::san_runs::SanMistake;
+use super::transitions::NodeRole;
 use quorum_core::Instant;
-use quorum_core::arbitration::internal::{InternalGuards, PathTraits, Setup};
-use quorum_core::arbitration::{
-    Arbitration, CommandId, Config, Event, Input, KeyMarks, NodeNumber, Output, Stopped,
+use quorum_core::arbitration::internal::{
+    InternalGuards, Lineage, Message, Order, PathTraits, Request, Setup,
 };
+use quorum_core::arbitration::{Config, Event, KeyMarks, NodeNumber, Refused, Stopped};
 use quorum_core::disks::manager::{
     ArbiterOrder, Contention, Hold, Slot, SlotEvent, SlotTransition,
 };
 use quorum_core::internal::outputs::ContentionStep;
-use scsi::reservation::{Answer, Exchange, Key, Uncertainty, Verb};
+use scsi::reservation::Key;
 use std::time::Duration;
 
-/// A command on its way to the disk.
-pub(super) struct InFlightCommand {
-    pub(super) number: u8,
-    disk: usize,
-    term: u64,
-    id: CommandId,
-    verb: Verb,
-    /// The send time, by the node's clock.
-    sent_at: Instant,
-    /// Whether the command times out without a response.
-    late: bool,
-}
+/// How long a service keeps off the disks after it has met another copy of its node there.
+pub(super) const TWIN_PAUSE: Duration = Duration::from_mins(1);
 
-pub(super) const fn nexus(number: u8) -> Nexus {
-    Nexus(number as u32)
+/// What a service remembers of its arbiters' refusals.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Obstacles {
+    /// Whether an arbiter has refused to register since this node last held a disk.
+    pub(super) cannot_register: bool,
+    is_twin_until: Instant,
 }
 
 impl World {
@@ -58,23 +56,28 @@ impl World {
             self.host(number).slots.all.remove(&slot);
         }
         for step in steps {
-            match step.into() {
+            let request = match step.into() {
                 ContentionStep::Start {
                     in_line,
                     asks_first,
-                } => self.start_arbiter(number, slot, in_line, asks_first),
-                ContentionStep::MayTake => {
-                    self.drive_arbiter(number, slot, Arbitration::allow_contending);
+                } => {
+                    self.begin_term(number, slot, in_line, asks_first);
+                    continue;
                 }
-                ContentionStep::Permit => self.drive_arbiter(number, slot, Arbitration::permit),
-                ContentionStep::AllowOpening => {}
-                ContentionStep::Release => self.send_to_arbiter(number, slot, Input::Release),
-                ContentionStep::Park => self.send_to_arbiter(number, slot, Input::Park),
-                ContentionStep::LookForMark => {
-                    self.send_to_arbiter(number, slot, Input::HandedOver);
+                ContentionStep::Report(turn) => {
+                    self.report_turn(number, slot, turn);
+                    continue;
                 }
-                ContentionStep::Report(turn) => self.report_turn(number, slot, turn),
-            }
+                ContentionStep::MayTake => Request::AllowContending,
+                ContentionStep::Permit => Request::Permit,
+                ContentionStep::AllowOpening => Request::AllowOpening,
+                ContentionStep::Release => Request::Release {
+                    unresolved_write: self.unresolved_write(number, slot),
+                },
+                ContentionStep::Park => Request::Park,
+                ContentionStep::LookForMark => Request::HandedOver,
+            };
+            self.run_arbiter(number, slot, Some(Message::Request(request)));
         }
     }
 
@@ -92,65 +95,113 @@ impl World {
 
     fn current_hold(&self, number: u8, slot: Slot) -> Option<Hold> {
         let one = self.hosts[&number].slots.all.get(&slot)?;
-        let succession = one.machine.as_ref()?.succession()?;
+        let term = one.term()?;
         Some(Hold {
-            earlier_until: succession.earlier_owner_until,
-            after_mark: succession.handed_over,
-            proof: one.proved_until - self.times.arbitration.self_stop,
+            earlier_until: term.succession.earlier_owner_until,
+            after_mark: term.succession.handed_over,
+            proof: term.last_proof(),
             wwid: Some(self.disks[one.disk].wwid.clone()),
         })
     }
 
-    fn start_arbiter(&mut self, number: u8, slot: Slot, in_line: bool, asks_first: bool) {
-        let (now, marks) = (self.local_time(number), self.key_marks(number));
-        let (times, mode) = (self.times.arbitration, self.mode);
-        let slots = &mut self.host(number).slots;
-        // A host has only one nexus per disk, and an arbiter keeps using that nexus while it
-        // releases the disk.
-        let disk = slots.all[&slot].disk;
-        let mut others = slots.all.values();
-        if others.any(|other| other.disk == disk && other.machine.is_some()) {
-            return self.drive_contention(number, slot, |contention, now| {
-                contention.on_start_failed(now, "the nexus is locked".into());
-            });
+    fn begin_term(&mut self, number: u8, slot: Slot, in_line: bool, asks_first: bool) {
+        let disk = self.hosts[&number].slots.all[&slot].disk;
+        match self.start_arbiter(number, disk, in_line, asks_first) {
+            Ok(arbiter) => {
+                let now = self.local_time(number);
+                if let Some(one) = self.slot(number, slot) {
+                    (one.arbiter, one.fed_at) = (Some(Box::new(arbiter)), now);
+                }
+                self.run_arbiter(number, slot, None);
+            }
+            Err(why) => self.drive_contention(number, slot, |contention, now| {
+                contention.on_start_failed(now, why.into());
+            }),
         }
-        let mut config = Config::new(mode, "sim", NodeNumber(number), times);
-        config.policy.wait = true;
-        config.policy.has_log = true;
-        slots.terms += 1;
-        let (term, serials) = (slots.terms, slots.allocate_serials());
-        config.policy.accept_no_aptpl = self.disks[disk].lacks_aptpl;
-        let setup = Setup {
-            config,
-            path_traits: PathTraits {
-                may_grow: false,
-                confuses_sessions: false,
-            },
-            lineage: None,
-            has_old_writes: false,
-            stands_in_line: in_line,
-            asks_first,
-            marks: Some(marks),
-            outlasts_pauses: false,
-            keeps_disk_closed: false,
-            shortens_hand_over: true,
-            guards: InternalGuards::ALL_ON,
-        };
-        let machine = setup.build();
-        if let Some(one) = self.slot(number, slot) {
-            (one.machine, one.fed_at, one.term) = (Some(machine), now, term);
-        }
-        self.send_to_arbiter(number, slot, Input::Start { serials });
-        self.send_to_arbiter(number, slot, Input::Fed);
     }
 
-    /// Passes the current reservation key flags to a node's arbiters, as the service does after
-    /// each iteration.
-    pub(super) fn update_key_marks(&mut self, number: u8) {
-        let marks = self.key_marks(number);
-        let slots = self.host(number).slots.all.values_mut();
-        let machines = slots.filter_map(|one| one.machine.as_mut());
-        machines.for_each(|machine| machine.set_marks(marks));
+    fn start_arbiter(
+        &mut self,
+        number: u8,
+        disk: usize,
+        in_line: bool,
+        asks_first: bool,
+    ) -> Result<Arbiter, &'static str> {
+        let (host, times) = (&self.hosts[&number], self.times.arbitration);
+        if self.now < host.slots.obstacles.is_twin_until {
+            return Err("another copy of this node is running");
+        }
+        // An arbiter keeps its locks while it releases the disk, and until its commands return.
+        let notes = host.slots.notes.get(&disk).cloned().unwrap_or_default();
+        let mut others = host.slots.all.values();
+        if others.any(|other| other.disk == disk && other.arbiter.is_some())
+            || notes.locked_until > self.now + times.command_bound + times.lateness
+        {
+            return Err("the nexus is locked");
+        }
+        let starts_at = host.clock.to_local_time(notes.locked_until.max(self.now));
+        let has_old_writes = host.mount.is_some_and(|mount| mount.disk == disk)
+            && self.san.mistake != Some(SanMistake::IgnoresOldWrites);
+        let paths = self.open_paths(number, disk)?;
+        self.check_drained(number, disk)?;
+        let setup = self.service_setup(
+            (number, disk),
+            &paths,
+            (notes.lineage, has_old_writes),
+            (in_line, asks_first),
+        );
+        self.tokens += 1;
+        Ok(Arbiter::new(self.tokens, setup, paths, starts_at))
+    }
+
+    /// Returns the setup that the service gives an arbiter.
+    pub(super) fn service_setup(
+        &self,
+        (number, disk): (u8, usize),
+        paths: &LogPaths,
+        (lineage, has_old_writes): (Lineage, bool),
+        (stands_in_line, asks_first): (bool, bool),
+    ) -> Setup {
+        let mut config = Config::new(self.mode, "sim", NodeNumber(number), self.times.arbitration);
+        config.paths = paths.count();
+        config.policy.wait = true;
+        config.policy.has_log = true;
+        config.policy.accept_no_aptpl = self.disks[disk].lacks_aptpl;
+        Setup {
+            config,
+            path_traits: PathTraits {
+                may_grow: self.san.is_map,
+                confuses_sessions: false,
+            },
+            lineage: Some(lineage),
+            has_old_writes,
+            stands_in_line,
+            asks_first,
+            marks: Some(self.key_marks(number)),
+            outlasts_pauses: false,
+            keeps_disk_closed: self.san.mistake != Some(SanMistake::AlwaysReleases),
+            shortens_hand_over: true,
+            guards: InternalGuards::ALL_ON,
+        }
+    }
+
+    /// Signals to a node's arbiters that the node is healthy, and passes on the flags of its keys,
+    /// as the service does in each iteration.
+    pub(super) fn feed_arbiters(&mut self, number: u8) {
+        let (now, marks) = (self.local_time(number), self.key_marks(number));
+        let (host, mut changed) = (self.host(number), Vec::new());
+        if host.standing == NodeRole::Member {
+            host.slots.obstacles.is_twin_until = Instant::ZERO;
+        }
+        for (slot, one) in &mut host.slots.all {
+            one.fed_at = now;
+            let before = one.arbiter.as_mut().and_then(|it| it.marks.replace(marks));
+            changed.extend(before.filter(|before| *before != marks).map(|_| *slot));
+        }
+        for slot in changed {
+            let message = Message::Request(Request::SetMarks(marks));
+            self.run_arbiter(number, slot, Some(message));
+        }
     }
 
     fn key_marks(&self, number: u8) -> KeyMarks {
@@ -164,168 +215,95 @@ impl World {
         self.hosts[&number].slots.all.keys().copied().collect()
     }
 
-    /// Signals to a node's arbiters that the node is healthy, and fires their due timers.
+    /// Fires the due timers of a node's arbiters and their path watchers.
     pub(super) fn poll_arbiters(&mut self, number: u8) {
         let now = self.local_time(number);
-        let feed_interval = self.times.arbitration.self_stop / 4;
         for slot in self.slots_of(number) {
             let Some(one) = self.slot(number, slot) else {
                 continue;
             };
-            let Some(machine) = &one.machine else {
+            one.fed_at = now;
+            let Some(arbiter) = &one.arbiter else {
                 self.drive_contention(number, slot, Contention::tick);
                 continue;
             };
-            let due = machine.next_deadline().is_some_and(|due| due <= now);
-            if now.saturating_since(one.fed_at) >= feed_interval {
-                one.fed_at = now;
-                self.send_to_arbiter(number, slot, Input::Fed);
+            let is_due = |due: Option<Instant>| due.is_some_and(|due| due <= now);
+            let (runs, watches) = (arbiter.next_deadline(), arbiter.paths.watch_at);
+            if is_due(runs) {
+                self.run_arbiter(number, slot, None);
             }
-            if due {
-                self.send_to_arbiter(number, slot, Input::Tick);
+            if is_due(watches) {
+                self.watch_paths(number, slot);
             }
         }
     }
 
-    /// Reports a host stall to a node's arbiters.
-    pub(super) fn report_stall_to_arbiters(&mut self, number: u8) {
+    /// Wakes a node's arbiters after a stall. If the host's clock stood still, they see the wall
+    /// clock jump.
+    pub(super) fn resume_arbiters(&mut self, number: u8) {
+        let was_clock_set = !self.hosts[&number].clock.has_always_run();
         for slot in self.slots_of(number) {
-            self.send_to_arbiter(number, slot, Input::Stalled);
-        }
-    }
-
-    fn send_to_arbiter(&mut self, number: u8, slot: Slot, input: Input) {
-        self.drive_arbiter(number, slot, |machine, now| machine.handle(now, input));
-    }
-
-    fn drive_arbiter(
-        &mut self,
-        number: u8,
-        slot: Slot,
-        act: impl FnOnce(&mut Arbitration, Instant),
-    ) {
-        let now = self.local_time(number);
-        let Some(machine) = self.slot(number, slot).and_then(|one| one.machine.as_mut()) else {
-            return;
-        };
-        act(machine, now);
-        let outputs: Vec<Output> = std::iter::from_fn(|| machine.poll_output()).collect();
-        for output in outputs {
-            self.handle_arbiter_output(number, slot, output);
-        }
-    }
-
-    fn handle_arbiter_output(&mut self, number: u8, slot: Slot, output: Output) {
-        let (trip, stop) = (
-            self.draw_disk_round_trip(),
-            self.times.arbitration.self_stop,
-        );
-        let Some(one) = self.slot(number, slot) else {
-            return;
-        };
-        let (term, disk, key) = (one.term, one.disk, one.key);
-        let reply = |input| Step::Arbiter {
-            number,
-            term,
-            input,
-        };
-        match output {
-            Output::Perform {
-                id, verb, bound, ..
-            } => self.send(number, slot, id, verb, bound),
-            Output::ReadMark { id } => {
-                if !self.is_unresponsive(disk, number) {
-                    let mark = self.disks[disk].log.read_parked_mark();
-                    self.schedule(trip, reply(Input::Mark { id, mark }));
-                } else {
-                    self.schedule(trip * 8, reply(Input::Mark { id, mark: None }));
-                }
+            if let Some(arbiter) = self.arbiter(number, slot) {
+                arbiter.was_clock_set = was_clock_set;
             }
-            Output::ReadEpoch { id } => {
-                let still_ours = key.is_some() && self.disks[disk].log.claimed_by() == key;
-                self.schedule(trip, reply(Input::Epoch { id, still_ours }));
-            }
-            Output::NeedSerials => {
-                let serials = self.host(number).slots.allocate_serials();
-                self.schedule(Duration::from_millis(1), reply(Input::Serials { serials }));
-            }
-            Output::ProvedUntil(until) => {
-                one.proved_until = until;
-                if one.held {
-                    self.schedule_disk_update(
-                        number,
-                        slot,
-                        Duration::ZERO,
-                        SlotEvent::Proved(until - stop),
-                    );
-                }
-            }
-            Output::Event(event) => self.handle_arbiter_event(number, slot, event),
+            self.run_arbiter(number, slot, None);
         }
     }
 
-    fn send(&mut self, number: u8, slot: Slot, id: CommandId, verb: Verb, bound: Duration) {
-        let trip = self.draw_disk_round_trip();
-        let sent_at = self.local_time(number);
-        let Some(one) = self.slot(number, slot) else {
-            return;
-        };
-        let mut sent = InFlightCommand {
-            number,
-            disk: one.disk,
-            term: one.term,
-            id,
-            verb,
-            sent_at,
-            late: false,
-        };
-        let lost = self.is_unresponsive(sent.disk, number);
-        let spoilt = self
-            .loses_next_reply
-            .take_if(|spoilt| *spoilt == number)
-            .is_some();
-        let reply_is_lost = !lost && (spoilt || self.rng.chance(self.chances.reply_lost));
-        sent.late = reply_is_lost;
-        if lost || reply_is_lost {
-            let timed_out = Answer::OutcomeUnknown(Uncertainty::TimedOut);
-            let answer = sent.answer(timed_out.into());
-            self.schedule(bound, answer);
-        }
-        if reply_is_lost {
-            self.count("fault: command without an end");
-            // The command may take effect at any time, even long after its timeout.
-            let late = self.rng.below(1500);
-            self.schedule(Duration::from_millis(late), Step::Effect(sent));
-        } else if !lost {
-            self.schedule(trip / 2, Step::Effect(sent));
-        }
+    pub(super) fn arbiter(&mut self, number: u8, slot: Slot) -> Option<&mut Arbiter> {
+        self.slot(number, slot)?.arbiter.as_deref_mut()
     }
 
-    /// Executes a command that has reached the disk.
-    pub(super) fn execute_disk_command(&mut self, sent: InFlightCommand) {
-        let unit = &mut self.disks[sent.disk].unit;
-        let exchange = unit.perform(nexus(sent.number), &sent.verb);
-        super::checkers::leases::note_command(self, sent.disk, sent.number);
-        if !sent.late {
-            let trip = self.draw_disk_round_trip();
-            self.schedule(trip / 2, sent.answer(exchange));
-        }
-    }
-
-    pub(super) fn answer_arbiter(&mut self, number: u8, term: u64, input: Input) {
+    /// Passes a message to the arbiter with this id, unless it has ended.
+    pub(super) fn answer_arbiter(&mut self, number: u8, id: u64, message: Message) {
         let mut all = self.hosts[&number].slots.all.iter();
-        let found = all.find(|(_, one)| one.term == term && one.machine.is_some());
+        let found = all.find(|(_, one)| one.arbiter.as_ref().is_some_and(|it| it.id == id));
         if let Some((slot, _)) = found {
-            self.send_to_arbiter(number, *slot, input);
+            self.run_arbiter(number, *slot, Some(message));
         }
     }
 
-    fn handle_arbiter_event(&mut self, number: u8, slot: Slot, event: Event) {
+    /// Wakes an arbiter, and carries out its orders.
+    pub(super) fn run_arbiter(&mut self, number: u8, slot: Slot, message: Option<Message>) {
+        let now = self.local_time(number);
+        let slots = &mut self.host(number).slots;
+        let Some(one) = slots.all.get_mut(&slot) else {
+            return;
+        };
+        let Some(arbiter) = &mut one.arbiter else {
+            return;
+        };
+        arbiter.receive(now, Message::Request(Request::Fed(one.fed_at)));
+        let orders = arbiter.run(now, message);
+        if let Some(lineage) = arbiter.lineage()
+            && orders.contains(&Order::StoreLineage)
+        {
+            let stored = &mut slots.notes.entry(one.disk).or_default().lineage;
+            stored.keys.clone_from(&lineage.keys);
+        }
+        let client = Client::of(number, one.disk, arbiter, None);
+        let proof = arbiter.term().filter(|term| !term.is_fenced(now));
+        let proof = proof.map(|term| SlotEvent::Proved(term.last_proof()));
+        for order in orders {
+            match order {
+                Order::Proved { extends_term, .. } => {
+                    if let Some(proof) = proof.clone().filter(|_| extends_term) {
+                        self.schedule_disk_update(number, slot, Duration::ZERO, proof);
+                    }
+                }
+                Order::Report(event) => self.handle_arbiter_event(client, slot, event),
+                order => self.serve_arbiter(client, order),
+            }
+        }
+    }
+
+    fn handle_arbiter_event(&mut self, client: Client, slot: Slot, event: Event) {
+        let number = client.number;
         match &event {
             // Ignore `Defended` events. They do not wake the real service either.
             Event::Defended { .. } => return,
-            Event::Held { key, .. } => self.on_disk_held(number, slot, *key),
-            Event::Retaken { key } => self.on_disk_held(number, slot, Some(*key)),
+            Event::Held { key, .. } => self.on_disk_held(client, slot, *key),
+            Event::Retaken { key } => self.on_disk_held(client, slot, Some(*key)),
             Event::Stopped(why) => self.on_arbiter_stopped(number, slot, why),
             _ => {}
         }
@@ -340,7 +318,15 @@ impl World {
 
     fn on_arbiter_stopped(&mut self, number: u8, slot: Slot, why: &Stopped) {
         if let Some(one) = self.slot(number, slot) {
-            (one.machine, one.held) = (None, false);
+            one.arbiter = None;
+        }
+        let (now, obstacles) = (self.now, &mut self.host(number).slots.obstacles);
+        match why {
+            Stopped::Refused(Refused::CannotRegister(_)) => obstacles.cannot_register = true,
+            Stopped::Refused(Refused::DuplicateNode { .. }) => {
+                obstacles.is_twin_until = now + TWIN_PAUSE;
+            }
+            _ => {}
         }
         self.count(match why {
             Stopped::NotTaken { .. } => "term: not taken",
@@ -354,39 +340,16 @@ impl World {
         self.trace(number, || format!("its arbiter stops: {why:?}"));
     }
 
-    fn on_disk_held(&mut self, number: u8, slot: Slot, key: Option<Key>) {
+    fn on_disk_held(&mut self, client: Client, slot: Slot, key: Option<Key>) {
         self.count("held");
-        let Some(one) = self.slot(number, slot) else {
-            return;
-        };
-        (one.held, one.key) = (true, key);
-        let disk = one.disk;
-        let wwid = self.disks[disk].wwid.clone();
-        self.trace(number, || format!("holds the disk {wwid}"));
+        old_writes::note_holder(self, client, key);
+        let wwid = self.disks[client.disk].wwid.clone();
+        self.trace(client.number, || format!("holds the disk {wwid}"));
         let now = self.now;
-        let host = self.host(number);
+        let host = self.host(client.number);
+        host.slots.obstacles.cannot_register = false;
         if host.custody.single().is_none_or(|single| single == slot) {
             host.silence.on_disk_taken(now);
-        }
-    }
-
-    /// Draws the round-trip time of a disk command.
-    fn draw_disk_round_trip(&mut self) -> Duration {
-        let most = u64::try_from(self.times.arbitration.round_trip.as_micros()).unwrap_or(0);
-        Duration::from_micros(200 + self.rng.below(most * 9 / 10))
-    }
-}
-
-impl InFlightCommand {
-    fn answer(&self, exchange: Exchange) -> Step {
-        Step::Arbiter {
-            number: self.number,
-            term: self.term,
-            input: Input::Answer {
-                id: self.id,
-                sent_at: self.sent_at,
-                exchange,
-            },
         }
     }
 }

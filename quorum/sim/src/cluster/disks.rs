@@ -2,10 +2,10 @@
 //! current quorum disk.
 
 use super::World;
-use super::contender::nexus;
+use super::disk_commands::nexus;
 use super::log::RegionHandle;
 use super::transitions::NodeRole;
-use crate::arbitration::disk::Disk;
+use crate::arbitration::disk::{Admission, Disk, Nexus};
 use quorum_core::Instant;
 use quorum_core::database::Database;
 use quorum_core::ids::Position;
@@ -42,7 +42,7 @@ impl QuorumDisk {
     ) -> Self {
         let mut unit = Disk::standard();
         for number in hosts {
-            unit.log_in(nexus(number));
+            unit.log_in(nexus(number, 0));
         }
         Self {
             wwid,
@@ -68,9 +68,29 @@ impl QuorumDisk {
 impl World {
     /// Returns whether the disk is unresponsive to the host.
     pub(super) fn is_unresponsive(&self, disk: usize, number: u8) -> bool {
+        self.working_links(number, disk).next().is_none()
+    }
+
+    /// Returns whether the disk ignores the host, whatever the state of its links.
+    pub(super) fn is_silent(&self, disk: usize, number: u8) -> bool {
         self.silent.contains(&number)
             || self.disks[disk].silent.contains(&number)
             || self.is_out_of_reach(disk, number)
+    }
+
+    /// Returns whether one of the host's nexuses really holds the disk.
+    pub(super) fn holds_disk(&self, number: u8, disk: usize) -> bool {
+        let unit = &self.disks[disk].unit;
+        let mut nexuses = (0..self.san.paths).map(|link| nexus(number, link));
+        nexuses.any(|nexus| unit.holds(nexus) || unit.is_reserved_by(nexus))
+    }
+
+    /// Writes a block, and returns whether it has reached the medium.
+    pub(super) fn write_block(&mut self, disk: usize, nexus: Nexus) -> bool {
+        self.tokens += 1;
+        let unit = &mut self.disks[disk].unit;
+        let admitted = unit.accept_write(nexus, self.tokens, true);
+        matches!(admitted, Admission::Accepted { .. }) && unit.land_write(self.tokens)
     }
 
     /// Makes every disk respond to every host.

@@ -2,6 +2,7 @@
 
 use super::checkers::Silence;
 use super::monitors::Monitors;
+use super::mounts::Mount;
 use super::slots::{HostDisk, Slots};
 use super::step::Step;
 use super::transitions::NodeRole;
@@ -84,6 +85,7 @@ pub(super) struct Host {
     /// The persistent record that the node has given up its disks for a recovery.
     pub(super) given_up: Option<u64>,
     pub(super) monitors: Monitors,
+    pub(super) mount: Option<Mount>,
     /// The recorder of outages, or `None` if this simulation keeps no history.
     pub(super) recorder: Option<super::recorders::Recorder>,
     /// The world time of the host's next poll.
@@ -127,6 +129,7 @@ impl Host {
             set: None,
             given_up: None,
             monitors: Monitors::default(),
+            mount: None,
             recorder: None,
             wakes_at: None,
         }

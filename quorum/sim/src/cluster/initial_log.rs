@@ -70,6 +70,21 @@ pub(super) fn database(nodes: u8, groups: &[&str], level: Level) -> Database {
     database
 }
 
+/// Creates a group with a file system on the quorum disk.
+pub(super) fn add_group_on_quorum_disk(database: &mut Database, group: &str) {
+    let resource = NewResource {
+        name: "files".into(),
+        kind: "filesystem".into(),
+        settings: vec![Setting::new("disk", "quorum")],
+    };
+    let create = Verb::CreateGroup {
+        group: group.into(),
+        settings: Vec::new(),
+        resources: vec![resource],
+    };
+    apply_verb(database, create);
+}
+
 /// Returns the fingerprint of a host's key.
 pub(super) fn fingerprint(node: u8) -> String {
     format!("{node:02x}").repeat(32)

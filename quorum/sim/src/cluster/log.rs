@@ -369,9 +369,9 @@ impl RegionHandle {
         value
     }
 
-    /// Returns the key that claimed the last epoch.
-    pub(super) fn claimed_by(&self) -> Option<Key> {
-        Key::new(qlog::peek(self).ok()?.owner.key)
+    /// Returns the incarnation with which the last epoch was claimed.
+    pub(super) fn incarnation(&self) -> Option<u64> {
+        Some(qlog::peek(self).ok()?.incarnation)
     }
 
     /// Undoes up to `writes` acknowledged appends, but none from before the last claim or

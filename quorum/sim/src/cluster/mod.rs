@@ -19,7 +19,10 @@
 //! | executing a node's outputs | `service` |
 //! | a host's state outside its node | `host`, `monitors` |
 //! | executing the quorum disk manager's orders | `slots` |
-//! | the drivers of arbitration and of the log | `contender`, `writer` |
+//! | the drivers of arbitration | `contender`, `arbiter`, `disk_commands` |
+//! | the driver of the log, and its paths | `writer`, `log_paths` |
+//! | paths, pauses and the other faults of a SAN | `san_faults`, `san_runs`, `twins` |
+//! | the queued writes of groups on the quorum disk | `mounts` |
 //! | disks and disk sets | `disks`, `sets` |
 //! | disks hosted by nodes and witnesses | `hosted` |
 //! | recovery onto another disk, and after a lost majority | `recovery`, `lost_majority` |
@@ -64,6 +67,7 @@
 //! fault loses them.
 
 mod absence_runs;
+mod arbiter;
 mod cables;
 pub mod checkers;
 mod consent_runs;
@@ -71,6 +75,7 @@ mod contender;
 mod counts;
 mod data_disks;
 mod databases;
+mod disk_commands;
 mod disks;
 mod faults;
 mod forecasts;
@@ -86,9 +91,11 @@ mod large;
 mod lasting_faults;
 mod log;
 mod log_damage;
+mod log_paths;
 mod lost_majority;
 mod mixed_runs;
 mod monitors;
+mod mounts;
 mod no_aptpl_runs;
 mod one_fault;
 mod operators;
@@ -104,6 +111,8 @@ mod recorders;
 mod recovery;
 mod recovery_runs;
 mod roll;
+mod san_faults;
+mod san_runs;
 #[cfg(feature = "script")]
 pub mod script;
 mod service;
@@ -113,6 +122,7 @@ mod step;
 mod topology;
 mod transitions;
 mod truth;
+mod twins;
 mod unfenced;
 mod unfenced_runs;
 pub(crate) mod watchdog;
@@ -134,6 +144,7 @@ pub mod internal {
     pub use super::outage_runs::run_with_history;
     pub use super::partitions::failover::measure_failover;
     pub use super::partitions::simulate as run_partition;
+    pub use super::plan::{run_ignoring_old_writes, seeds_with_san};
     pub use super::recovery_runs::run_with_recovery;
     pub use super::write_faults::run_with_write_faults;
 }

@@ -5,6 +5,7 @@ use quorum_core::Instant;
 use quorum_core::ids::Position;
 use quorum_core::migration::GUEST;
 use quorum_core::resource::{Found, News, Order, Spec, State, Unit};
+use quorum_core::views::Resource;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -52,6 +53,10 @@ impl Group {
     fn runs(&self) -> bool {
         !self.frozen && !self.units.is_empty()
     }
+}
+
+pub(super) fn is_on_quorum_disk(spec: &Spec) -> bool {
+    spec.parameters.get("disk").map(String::as_str) == Some(Resource::QUORUM_DISK)
 }
 
 impl Monitors {
@@ -245,6 +250,13 @@ impl Monitors {
         let own = self.groups.iter().filter(|((name, _), _)| name == group);
         own.flat_map(|(_, group)| group.units.values())
             .all(|spec| spec.kind.starts_with(GUEST))
+    }
+
+    /// Returns the groups that have a resource on the quorum disk, even if they are frozen.
+    pub(super) fn groups_on_quorum_disk(&self) -> impl Iterator<Item = &str> {
+        let groups = self.groups.iter();
+        let groups = groups.filter(|(_, group)| group.units.values().any(is_on_quorum_disk));
+        groups.map(|((name, _), _)| name.as_str())
     }
 
     /// Returns the groups that are running and not frozen.

@@ -1,6 +1,6 @@
 //! Random runs on quorum disks that forget all keys and the reservation when they lose power.
 
-use super::contender::nexus;
+use super::disk_commands::nexus;
 use super::initial_log::{GROUPS, database};
 use super::plan::{heal_and_check, pick};
 use super::random_runs::play;
@@ -63,7 +63,9 @@ impl World {
         for disk in self.disks.iter_mut().filter(|disk| !disk.lacks_aptpl) {
             disk.lacks_aptpl = true;
             disk.unit = Disk::new(Behaviour::Standard, 0, lacks);
-            hosts.iter().for_each(|host| disk.unit.log_in(nexus(*host)));
+            hosts
+                .iter()
+                .for_each(|host| disk.unit.log_in(nexus(*host, 0)));
         }
     }
 

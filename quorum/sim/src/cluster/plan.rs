@@ -2,9 +2,10 @@
 
 use super::World;
 use super::checkers::{Checkers, Excuse};
-use super::initial_log::{GROUPS, database, node_name};
+use super::initial_log::{GROUPS, add_group_on_quorum_disk, database, node_name};
 use super::large::{LARGE_HOSTS_MAX, SMALL_HOSTS_MAX};
 use super::operators::RETRY_INTERVAL;
+use super::san_runs::{SanMistake, SanPlan};
 use super::transitions::NodeRole;
 use super::world::FaultRates;
 use super::{lost_majority, partitions};
@@ -33,6 +34,8 @@ const DISK_MOVE_PERIOD: u64 = 8;
 const DISK_SET_REMAINDER: u64 = 2;
 /// The modulus and remainder of the seeds for which nodes and witnesses host the quorum disks.
 const HOSTED_DISK_SEEDS: (u64, u64) = (16, 9);
+/// A small cluster on shared disks has a SAN's faults if its seed leaves one of these remainders.
+const SAN_SEEDS: (u64, [u64; 3]) = (7, [2, 4, 6]);
 /// One simulation in this many stays at protocol level 1.
 const LEVEL_ONE_PERIOD: u64 = 5;
 /// One seed in this many also simulates a lasting partition, in a separate cluster. With large
@@ -46,6 +49,8 @@ const ABSENT_RACK_PERIOD: u64 = 7;
 const CABLE_SALT: u64 = 0x6361_626c_6573;
 /// Length of the fault phase, in leases.
 const FAULT_PHASE_LEASES: u32 = 60;
+/// Length of the fault phase in a cluster with a SAN's faults, which has further phases, in leases.
+const SAN_FAULT_PHASE_LEASES: u32 = 50;
 /// Length of the fault phase in a large cluster, in leases.
 const LARGE_FAULT_PHASE_LEASES: u32 = 25;
 
@@ -99,17 +104,26 @@ impl Suffering for World {
 #[must_use]
 pub fn run(seed: u64, guards: Guards, tells: bool) -> Report {
     let mut rng = Rng(seed);
-    let world = build_world(seed, &mut rng, None, guards);
-    simulate(seed, rng, world, tells)
+    let (world, san) = build_world(seed, &mut rng, None, guards);
+    simulate(seed, rng, world, san, tells)
+}
+
+/// Like `run`, but the nodes contend although their hosts have old writes.
+#[must_use]
+pub fn run_ignoring_old_writes(seed: u64) -> Report {
+    let mut rng = Rng(seed);
+    let (mut world, san) = build_world(seed, &mut rng, None, Guards::default());
+    world.san.mistake = Some(SanMistake::IgnoresOldWrites);
+    simulate(seed, rng, world, san, false)
 }
 
 /// Like `run`, but the disk never loses an acknowledged write.
 #[must_use]
 pub fn run_on_an_honest_disk(seed: u64, guards: Guards, tells: bool) -> Report {
     let mut rng = Rng(seed);
-    let mut world = build_world(seed, &mut rng, None, guards);
+    let (mut world, san) = build_world(seed, &mut rng, None, guards);
     world.keeps_writes = true;
-    simulate(seed, rng, world, tells)
+    simulate(seed, rng, world, san, tells)
 }
 
 /// Like `run`, but with `nodes` machines, which also fail by the rack. `nodes` is clamped to the
@@ -118,7 +132,7 @@ pub fn run_on_an_honest_disk(seed: u64, guards: Guards, tells: bool) -> Report {
 pub fn run_large(seed: u64, nodes: u8, guards: Guards, with_timeline: bool) -> Report {
     let mut rng = Rng(seed);
     let nodes = nodes.clamp(SMALL_HOSTS_MAX + 1, LARGE_HOSTS_MAX);
-    let mut world = build_world(seed, &mut rng, Some(nodes), guards);
+    let (mut world, san) = build_world(seed, &mut rng, Some(nodes), guards);
     world.count("large cluster");
     if seed % MIXED_PERIOD == MIXED_PERIOD - 1 {
         world.count("large cluster: some nodes keep the mesh");
@@ -130,7 +144,7 @@ pub fn run_large(seed: u64, nodes: u8, guards: Guards, with_timeline: bool) -> R
             }
         }
     }
-    simulate(seed, rng, world, with_timeline)
+    simulate(seed, rng, world, san, with_timeline)
 }
 
 /// Returns the seeds, starting at `from`, whose clusters have sets of quorum disks.
@@ -143,11 +157,30 @@ pub fn seeds_with_hosted_disks(from: u64) -> impl Iterator<Item = u64> {
     (from..).filter(|seed| uses_hosted_disks(*seed))
 }
 
+/// Returns the seeds, starting at `from`, whose clusters have a SAN's faults.
+pub fn seeds_with_san(from: u64) -> impl Iterator<Item = u64> {
+    (from..).filter(|seed| has_san_faults(*seed))
+}
+
+fn has_san_faults(seed: u64) -> bool {
+    SAN_SEEDS.1.contains(&(seed % SAN_SEEDS.0)) && !uses_hosted_disks(seed)
+}
+
+const fn moves_to_other_disks(seed: u64) -> bool {
+    seed % DISK_MOVE_PERIOD == DISK_MOVE_PERIOD - 1
+}
+
 const fn uses_hosted_disks(seed: u64) -> bool {
     seed % HOSTED_DISK_SEEDS.0 == HOSTED_DISK_SEEDS.1
 }
 
-fn simulate(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
+fn simulate(
+    seed: u64,
+    mut rng: Rng,
+    mut world: World,
+    san: Option<SanPlan>,
+    tells: bool,
+) -> Report {
     // Some worlds inject memory corruption. This fault has its own random stream, so that other
     // worlds are unaffected.
     let mut memory = Rng(!seed);
@@ -157,7 +190,7 @@ fn simulate(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
     }
     // Disk changes also use their own random stream.
     let mut disk_rng = Rng(seed.rotate_left(32));
-    world.changes_disks = seed % DISK_MOVE_PERIOD == DISK_MOVE_PERIOD - 1;
+    world.changes_disks = moves_to_other_disks(seed);
     let has_sets = seed % DISK_MOVE_PERIOD == DISK_SET_REMAINDER;
     if uses_hosted_disks(seed) {
         world.create_hosted_disks();
@@ -168,6 +201,9 @@ fn simulate(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
     world.timeline = tells.then(Vec::new);
     let lease = world.times.lease;
     world.run(lease * 2);
+    if san.is_some() {
+        world.check_groups_survive_san_fault();
+    }
     if world.is_large() && seed % ABSENT_RACK_PERIOD == ABSENT_RACK_PERIOD - 1 {
         world.make_rack_absent(&mut rng);
     }
@@ -175,11 +211,19 @@ fn simulate(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
     let is_large = world.is_large();
     let leases = if is_large {
         LARGE_FAULT_PHASE_LEASES
+    } else if san.is_some() {
+        SAN_FAULT_PHASE_LEASES
     } else {
         FAULT_PHASE_LEASES
     };
     let end = world.now + lease * leases;
     run_fault_phase(&mut world, end, |world| {
+        if let Some(san) = san {
+            world.inject_san_event(san);
+            if san.is_alone {
+                return world.run(Duration::from_millis(rng.below(pause)));
+            }
+        }
         if is_large {
             world.inject_large_cluster_event(&mut rng);
         } else {
@@ -203,6 +247,9 @@ fn simulate(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
         }
         world.run(Duration::from_millis(rng.below(pause)));
     });
+    if let Some(san) = san {
+        world.end_san_faults(san);
+    }
     heal_and_check(&mut world);
     if is_large && !world.is_broken() {
         world.check_peer_views();
@@ -231,17 +278,58 @@ pub(super) fn pick<T: Copy>(rng: &mut Rng, of: &[T]) -> T {
     of[usize::try_from(rng.below(of.len() as u64)).unwrap_or(0)]
 }
 
-fn build_world(seed: u64, rng: &mut Rng, hosts: Option<u8>, guards: Guards) -> World {
+fn build_world(
+    seed: u64,
+    rng: &mut Rng,
+    hosts: Option<u8>,
+    guards: Guards,
+) -> (World, Option<SanPlan>) {
     let level = if seed % LEVEL_ONE_PERIOD == LEVEL_ONE_PERIOD - 1 {
         Level::ONE
     } else {
         Level::NEWEST
     };
-    build_world_of(rng, hosts, guards, |nodes| database(nodes, &GROUPS, level))
+    if hosts.is_some() || !has_san_faults(seed) {
+        let log = |nodes| database(nodes, &GROUPS, level);
+        return (build_world_of(rng, hosts, guards, log), None);
+    }
+    // A group on the quorum disk would prevent a change of disks.
+    let keeps_disk = !moves_to_other_disks(seed) && seed % DISK_MOVE_PERIOD != DISK_SET_REMAINDER;
+    let mut world = draw_world(rng, None, guards, |nodes| {
+        let (others, on_disk) = GROUPS.split_at(GROUPS.len() - usize::from(keeps_disk));
+        let mut log = database(nodes, others, level);
+        for group in on_disk {
+            add_group_on_quorum_disk(&mut log, group);
+        }
+        log
+    });
+    let san = world.add_faulty_san(seed, keeps_disk);
+    start_nodes(&mut world);
+    (world, Some(san))
 }
 
 /// Builds a random world. `initial_log` returns the database for a given number of nodes.
 pub(super) fn build_world_of(
+    rng: &mut Rng,
+    hosts: Option<u8>,
+    guards: Guards,
+    initial_log: impl FnOnce(u8) -> Database,
+) -> World {
+    let mut world = draw_world(rng, hosts, guards, initial_log);
+    start_nodes(&mut world);
+    world
+}
+
+fn start_nodes(world: &mut World) {
+    for number in world.host_numbers() {
+        if world.is_cluster_node(number) {
+            world.start_again(number);
+        }
+    }
+}
+
+/// Like `build_world_of`, but starts no node.
+fn draw_world(
     rng: &mut Rng,
     hosts: Option<u8>,
     guards: Guards,
@@ -283,9 +371,6 @@ pub(super) fn build_world_of(
         late_timers: pick(rng, &[0, 200]),
         grant_again: 0,
     };
-    for node in 1..=nodes {
-        world.start_again(node);
-    }
     world
 }
 
@@ -421,7 +506,7 @@ pub(super) fn repair_all(world: &mut World) {
 /// Runs the world, and returns whether the cluster recovers within the timeout.
 pub(super) fn run_until_recovered(world: &mut World) -> bool {
     let (bound, step) = (
-        recovery_timeout(&world.times, world.changes_disks),
+        recovery_timeout(&world.times, world.changes_disks) + world.san_recovery_margin(),
         world.times.lease / 4,
     );
     let is_well = |world: &World| Checkers::is_healthy(world).then_some(());

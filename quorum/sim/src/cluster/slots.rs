@@ -2,11 +2,13 @@
 //! [`DiskManager`](quorum_core::disks::manager::DiskManager), as the service does.
 
 use super::World;
+use super::arbiter::Arbiter;
+use super::contender::Obstacles;
 use super::host::QuorumDiskRecord;
 use super::step::Step;
 use super::writer::Writer;
 use quorum_core::Instant;
-use quorum_core::arbitration::Arbitration;
+use quorum_core::arbitration::internal::{Lineage, TermState, WriteAccess};
 use quorum_core::disks::manager::{
     Contention, LastSet, LogJob, LogUpdate, Output, Slot, SlotEvent,
 };
@@ -14,7 +16,6 @@ use quorum_core::internal::outputs::DiskOutput;
 use quorum_core::node::Node;
 use quorum_core::times::Times;
 use quorum_core::views::DiskPlace;
-use scsi::reservation::Key;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -28,11 +29,21 @@ const SERIALS_PER_BLOCK: u32 = 1000;
 pub(super) struct Slots {
     /// The quorum disks that the service has open. This state is lost when the service exits.
     pub(super) all: BTreeMap<Slot, HostDisk>,
-    /// Number of arbiters started across all quorum disks. Responses addressed to an earlier
-    /// arbiter are discarded.
-    pub(super) terms: u64,
+    /// What this boot's arbiters have left in the runtime directory, by disk.
+    pub(super) notes: BTreeMap<usize, ArbiterNotes>,
+    pub(super) obstacles: Obstacles,
     /// The last allocated key serial number, as the real allocator thread would have stored it.
     next_serial: u32,
+}
+
+/// The locks and notes of a host's arbiters for one disk. They outlive the service, but not a boot.
+#[derive(Clone, Default)]
+pub(super) struct ArbiterNotes {
+    pub(super) lineage: Lineage,
+    /// The world time at which the last command returns. Until then it keeps the nexuses locked.
+    pub(super) locked_until: Instant,
+    /// The link and the world time of a write of the log that may still arrive.
+    pub(super) lost_write: Option<(u16, Instant)>,
 }
 
 /// A host's handle to one disk.
@@ -41,14 +52,8 @@ pub(super) struct HostDisk {
     /// The disk's index in the world.
     pub(super) disk: usize,
     pub(super) contention: Contention,
-    pub(super) machine: Option<Arbitration>,
-    /// The ID of the current arbiter.
-    pub(super) term: u64,
-    /// The local time at which the ownership proof expires.
-    pub(super) proved_until: Instant,
-    /// Whether the disk rejects all other nodes.
-    pub(super) held: bool,
-    pub(super) key: Option<Key>,
+    pub(super) arbiter: Option<Box<Arbiter>>,
+    /// The local time at which the service last signalled that it is healthy.
     pub(super) fed_at: Instant,
     pub(super) writer: Writer,
 }
@@ -62,11 +67,17 @@ impl Slots {
         self.all.insert(slot, new);
     }
 
+    pub(super) fn on_service_end(&mut self) {
+        self.all.clear();
+        self.obstacles = Obstacles::default();
+    }
+
     pub(super) fn next_deadline(&self, times: &Times) -> Option<Instant> {
-        let due = self.all.values().filter_map(|one| match &one.machine {
-            Some(machine) => {
-                let feed = one.fed_at + times.self_stop / 4;
-                Some(machine.next_deadline().map_or(feed, |due| due.min(feed)))
+        let due = self.all.values().filter_map(|one| match &one.arbiter {
+            Some(arbiter) => {
+                let feed = one.fed_at + times.self_stop / 5;
+                let due = [Some(feed), arbiter.next_deadline(), arbiter.paths.watch_at];
+                due.into_iter().flatten().min()
             }
             None => one.contention.next_deadline(),
         });
@@ -81,9 +92,20 @@ impl Slots {
 }
 
 impl HostDisk {
+    /// Returns the state of the term, if the running arbiter has held the disk.
+    pub(super) fn term(&self) -> Option<&TermState> {
+        self.arbiter.as_ref()?.term()
+    }
+
+    /// Returns whether the log may be written at local time `now`.
+    pub(super) fn write_access(&self, now: Instant) -> WriteAccess {
+        let term = self.term();
+        term.map_or(WriteAccess::Denied, |term| term.write_access(now))
+    }
+
     /// Returns whether the proof of disk ownership is valid at local time `now`.
     pub(super) fn is_proved(&self, now: Instant) -> bool {
-        self.held && now < self.proved_until
+        self.term().is_some_and(|term| !term.is_fenced(now))
     }
 }
 

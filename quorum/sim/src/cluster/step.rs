@@ -1,10 +1,10 @@
 //! The events of the cluster simulation.
 
-use super::contender::InFlightCommand;
+use super::disk_commands::InFlightCommand;
 use super::host::QuorumDiskRecord;
 use super::power::PowerStep;
 use quorum_core::Instant;
-use quorum_core::arbitration::Input;
+use quorum_core::arbitration::internal::Message as ArbiterMessage;
 use quorum_core::disks::manager::{self, Slot};
 use quorum_core::history::Snapshot;
 use quorum_core::membership::Packet;
@@ -46,12 +46,16 @@ pub(super) enum Step {
     Found(u8, u64),
     /// A command reaches the disk.
     Effect(InFlightCommand),
-    /// An input for the arbiter of this term.
+    /// A message for the arbiter with this id.
     Arbiter {
         number: u8,
-        term: u64,
-        input: Input,
+        id: u64,
+        message: ArbiterMessage,
     },
+    /// A message or a wake-up for the twin whose arbiter has this id.
+    Twin(u64, Option<ArbiterMessage>),
+    /// The host's mount with this id writes.
+    Mount(u8, u64),
     /// An update from one of the host's slots.
     Disk {
         number: u8,
@@ -121,6 +125,8 @@ impl Step {
             | Self::Watchdog(..)
             | Self::MonitorOrder(..)
             | Self::Effect(_)
+            | Self::Twin(..)
+            | Self::Mount(..)
             | Self::Seat { .. }
             | Self::Libvirt(_)
             | Self::Choose
@@ -156,8 +162,10 @@ impl Step {
             Self::MonitorOrder(number, _, order) => format!("{number} carries out {order:?}"),
             Self::Monitors(number, _, news) => format!("{number} hears {news:?}"),
             Self::Found(number, _) => format!("{number} hears what it runs"),
-            Self::Arbiter { number, input, .. } => {
-                format!("the arbiter of {number} hears {input:?}")
+            Self::Arbiter {
+                number, message, ..
+            } => {
+                format!("the arbiter of {number} hears {message:?}")
             }
             Self::Disk { number, news, .. } => format!("{number} hears {news:?}"),
             Self::DiskSearchDone { number, place, .. } => {

@@ -6,6 +6,7 @@ use super::disks::QuorumDisk;
 use super::host::Host;
 use super::initial_log::{CLUSTER, database, fingerprint, node_name};
 use super::log::RegionHandle;
+use super::san_faults::San;
 use super::step::Step;
 use super::transitions::NodeRole;
 use super::truth::ReferenceLog;
@@ -93,6 +94,8 @@ pub struct World {
     /// The hosts to which no disk responds.
     pub(super) silent: BTreeSet<u8>,
     pub(super) write_faults: Vec<super::write_faults::WriteFault>,
+    pub(super) san: San,
+    /// The last number that was given to a write, an arbiter or a mount.
     pub(super) tokens: u64,
     pub(super) network: Network,
     /// The hosts whose kernels report that all network links are down.
@@ -204,6 +207,7 @@ impl World {
             truth: ReferenceLog::new(log),
             silent: BTreeSet::new(),
             write_faults: Vec::new(),
+            san: San::new(Rng(!seed)),
             tokens: 0,
             network: Network::new((ms(1) / 5, ms(1))),
             unplugged: UnpluggedHosts::new(),
@@ -415,12 +419,14 @@ impl World {
             Step::Effect(sent) => self.execute_disk_command(sent),
             Step::Arbiter {
                 number,
-                term,
-                input,
+                id,
+                message,
             } => {
-                self.answer_arbiter(number, term, input);
+                self.answer_arbiter(number, id, message);
                 self.schedule_wake_up(number);
             }
+            Step::Twin(id, message) => self.run_twin(id, message),
+            Step::Mount(number, id) => self.poll_mount(number, id),
             Step::Disk {
                 number,
                 life,
@@ -478,7 +484,7 @@ impl World {
             change(&mut host.custody, node, now);
         }
         self.follow_owner_of_set(number);
-        self.update_key_marks(number);
+        self.feed_arbiters(number);
         self.drain_manager_outputs(number);
         self.perform_order_steps(number);
         self.note_transition(number);
@@ -636,7 +642,7 @@ impl World {
         let host = self.host(number);
         (host.node, host.stalled_until, host.hung_at) = (None, None, None);
         host.held_back.clear();
-        host.slots.all.clear();
+        host.slots.on_service_end();
         host.incarnation += 1;
         if let Some(disk) = self.disk_of(number) {
             self.disks[disk].unit.lose_power();
@@ -655,6 +661,8 @@ impl World {
         let now = self.now;
         self.host(number).clock.go_on(now);
         self.host(number).monitors.on_host_death();
+        self.host(number).slots.notes.clear();
+        self.host(number).mount = None;
         self.data_disks.on_host_death(number);
         self.power.on_host_death(number);
         self.poll_guest_workers();
@@ -683,7 +691,7 @@ impl World {
         host.silence
             .note_stall(now.saturating_since(host.stalled_at), counts);
         let held_back = std::mem::take(&mut host.held_back);
-        self.report_stall_to_arbiters(number);
+        self.resume_arbiters(number);
         for step in held_back {
             self.dispatch(step);
         }
@@ -715,10 +723,16 @@ impl World {
         if monitors.boot != boot {
             return;
         }
+        let starts = matches!(order, Order::Start(..));
         if let Order::Start(unit, _) = &order {
             Checkers::check_start_order(self, number, boot, unit);
         }
-        let news = self.host(number).monitors.execute(now, order);
+        let refusal = self.refuse_mount(number, &order);
+        let news = refusal.or_else(|| self.host(number).monitors.execute(now, order));
+        if starts {
+            self.mount_quorum_disk(number);
+        }
+        self.flush_mount(number);
         self.send_monitor_updates(number, news);
         self.schedule_freeze(number);
     }

@@ -2,19 +2,21 @@
 
 use super::World;
 use super::checkers::Checkers;
-use super::contender::nexus;
+use super::disk_commands::nexus;
 use super::log::{OpenLog, RegionHandle};
 use super::step::Step;
 use super::write_faults::Affected;
-use crate::arbitration::disk::Admission;
 use quorum_core::Instant;
-use quorum_core::arbitration::Status;
+use quorum_core::arbitration::internal::WriteAccess;
 use quorum_core::database::{Database, Transaction};
 use quorum_core::disks::internal::{verification_due, verify};
 use quorum_core::disks::manager::{LogClaim, LogJob, LogUpdate, Slot, SlotEvent, TermLog};
 use quorum_core::update::Record;
 use std::collections::VecDeque;
 use std::time::Duration;
+
+/// How many command timeouts a job waits for the arbiter to fence or register one of several paths.
+const ARBITER_WAIT_TIMEOUTS: u32 = 5;
 
 enum Job {
     Claim(LogClaim),
@@ -33,6 +35,10 @@ pub(super) struct Writer {
     is_busy: bool,
     /// When the first job times out, if the disk is unresponsive.
     gives_up_at: Option<Instant>,
+    /// The link of the last write.
+    link: u16,
+    /// Whether the first job has been sent on that link, and has had no response.
+    is_unanswered: bool,
 }
 
 impl World {
@@ -53,7 +59,10 @@ impl World {
         }
         // Without write faults a test takes no time, so that it does not shift a seed's other events.
         if job == LogJob::TestWrite && self.write_faults.is_empty() {
-            return self.execute_job(number, slot, Job::Log(job));
+            let (access, link) = self.route(number, slot);
+            if access != WriteAccess::Wait && (link.is_some() || !self.san.is_faulty) {
+                return self.execute_job(number, slot, Job::Log(job), link);
+            }
         }
         self.queue_job(number, slot, Job::Log(job));
     }
@@ -67,7 +76,10 @@ impl World {
 
     /// Reads the log, which any node may do if the disk responds.
     pub(super) fn inspect_log(&mut self, number: u8, slot: Slot) {
-        let Some((disk, held)) = self.slot(number, slot).map(|one| (one.disk, one.held)) else {
+        let Some((disk, held)) = self
+            .slot(number, slot)
+            .map(|one| (one.disk, one.term().is_some()))
+        else {
             return;
         };
         let fault = self.write_fault(disk, number);
@@ -101,13 +113,14 @@ impl World {
             return;
         };
         let (disk, writer) = (one.disk, &mut one.writer);
+        let link = writer.link;
         let first = writer.queue.pop_front().filter(|_| writer.is_busy);
         writer.queue.clear();
         let (Some(mut open), Some(Job::Log(mut job))) = (writer.open.take(), first) else {
             return;
         };
         let lands = matches!(job, LogJob::Append(_)) || open.is_of_a_set && job != LogJob::Park;
-        if !lands || self.is_unresponsive(disk, number) || !self.rng.chance(500) {
+        if !lands || !self.link_works(number, disk, link) || !self.rng.chance(500) {
             return;
         }
         let mut moves = None;
@@ -116,7 +129,8 @@ impl World {
             let first = records.first().map(Record::transaction);
             moves = first.filter(|one| one.moves_to_disk().is_some()).cloned();
         }
-        let log = self.log_for_writer(disk, number);
+        let admits = self.write_block(disk, nexus(number, link));
+        let log = self.region_for(disk, number, admits);
         let news = open.execute_job(job.clone(), true, false);
         log.set_admits_writes(false);
         self.note_stored(&job, &news);
@@ -145,10 +159,39 @@ impl World {
             Some(Job::Log(_)) => (1 + milliseconds, Duration::ZERO),
             None => return,
         };
-        writer.is_busy = true;
+        (writer.is_busy, writer.gives_up_at, writer.is_unanswered) = (true, None, false);
         let takes = self.write_delay.unwrap_or(Duration::from_millis(takes));
         let life = self.hosts[&number].incarnation;
         self.schedule(takes + reading, Step::Log { number, life, slot });
+    }
+
+    /// Returns whether the log may be written now, and a link that works and may carry the write.
+    fn route(&self, number: u8, slot: Slot) -> (WriteAccess, Option<u16>) {
+        let Some(one) = self.hosts[&number].slots.all.get(&slot) else {
+            return (WriteAccess::Denied, None);
+        };
+        let (access, writer) = (one.write_access(self.local_time(number)), &one.writer);
+        let link = self.choose_link(number, slot, writer.link);
+        let link = link.filter(|link| !writer.is_unanswered || *link == writer.link);
+        (access, link.filter(|_| access == WriteAccess::Granted))
+    }
+
+    /// Decides whether the first job is sent on a link that has failed unnoticed. Another link is
+    /// probed before it is used, and so is the last one if it has been idle.
+    fn send_into_the_void(&mut self, number: u8, slot: Slot) {
+        let one = &self.hosts[&number].slots.all[&slot];
+        let (writer, disk) = (&one.writer, one.disk);
+        let paths = one.arbiter.as_ref().map(|arbiter| &arbiter.paths);
+        let is_lost = writer.gives_up_at.is_none()
+            && matches!(writer.queue.front(), Some(Job::Log(_)))
+            && !self.link_works(number, disk, writer.link)
+            && self.refusal(number, disk, writer.link).is_none()
+            && paths.is_some_and(|paths| {
+                paths.may_write(writer.link) && (paths.count() == 1 || self.san.rng.chance(500))
+            });
+        if let Some(one) = self.slot(number, slot) {
+            one.writer.is_unanswered |= is_lost;
+        }
     }
 
     /// Completes the first job after its simulated delay.
@@ -158,38 +201,57 @@ impl World {
         let Some(disk) = self.slot(number, slot).map(|one| one.disk) else {
             return;
         };
-        let silent = self.is_unresponsive(disk, number)
-            || self
-                .write_fault(disk, number)
-                .is_some_and(|fault| fault.stalls);
+        if self.route(number, slot).0 == WriteAccess::Granted {
+            self.send_into_the_void(number, slot);
+        }
+        let (access, link) = self.route(number, slot);
+        let stalls = self.write_fault(disk, number).is_some_and(|it| it.stalls);
+        let has_several_paths = self.san.paths > 1;
         let Some(writer) = self.slot(number, slot).map(|one| &mut one.writer) else {
             return;
         };
-        if silent && !writer.queue.is_empty() {
-            let ends = *writer.gives_up_at.get_or_insert(now + bound);
-            if now < ends {
-                return self.schedule(bound / 4, Step::Log { number, life, slot });
+        let waits = match access {
+            WriteAccess::Granted if link.is_none() || stalls => {
+                let waits_for_arbiter = has_several_paths && !writer.is_unanswered && !stalls;
+                let timeouts = if waits_for_arbiter {
+                    ARBITER_WAIT_TIMEOUTS
+                } else {
+                    1
+                };
+                now < *writer.gives_up_at.get_or_insert(now + bound * timeouts)
             }
+            WriteAccess::Wait => true,
+            WriteAccess::Granted | WriteAccess::Denied => false,
+        };
+        if waits && !writer.queue.is_empty() {
+            return self.schedule(bound / 4, Step::Log { number, life, slot });
         }
-        (writer.is_busy, writer.gives_up_at) = (false, None);
-        let Some(mut job) = writer.queue.pop_front() else {
+        writer.is_busy = false;
+        let is_lost = std::mem::take(&mut writer.is_unanswered) && link.is_none();
+        let lost_on = is_lost.then_some(writer.link);
+        let job = writer.queue.pop_front();
+        if let Some(link) = lost_on {
+            self.on_write_lost(number, slot, link);
+        }
+        let (Some(mut job), Some(one)) = (job, self.slot(number, slot)) else {
             return; // the log was closed meanwhile
         };
+        let writer = &mut one.writer;
         if let Job::Log(LogJob::Append(records)) = &mut job {
             while let Some(Job::Log(LogJob::Append(more))) = writer.queue.front_mut() {
                 records.append(more);
                 writer.queue.pop_front();
             }
         }
-        self.execute_job(number, slot, job);
+        self.execute_job(number, slot, job, link);
         self.start_next_job(number, slot);
     }
 
-    fn execute_job(&mut self, number: u8, slot: Slot, job: Job) {
-        let Some(disk) = self.slot(number, slot).map(|one| one.disk) else {
+    fn execute_job(&mut self, number: u8, slot: Slot, job: Job, link: Option<u16>) {
+        if self.slot(number, slot).is_none() {
             return;
-        };
-        let log = self.log_for_writer(disk, number);
+        }
+        let log = self.log_for_writer(number, slot, link);
         let news = match job {
             Job::Claim(claim) => vec![self.execute_claim(number, slot, claim)],
             Job::Log(job) => self.execute_log_job(number, slot, job),
@@ -212,15 +274,15 @@ impl World {
     }
 
     fn tend_log(&mut self, number: u8, slot: Slot) -> Option<Vec<LogUpdate>> {
-        let (now, local) = (self.now, self.local_time(number));
+        let (now, (access, link)) = (self.now, self.route(number, slot));
         let one = self
             .slot(number, slot)
-            .filter(|one| one.is_proved(local) && !one.writer.is_busy)?;
-        let (disk, age) = (one.disk, now.saturating_since(one.writer.claimed_at));
+            .filter(|one| access == WriteAccess::Granted && !one.writer.is_busy)?;
+        let age = now.saturating_since(one.writer.claimed_at);
         let is_due =
             |open: &mut OpenLog| open.log.wants_seal() || verification_due(&open.log) <= age;
         let mut open = one.writer.open.take_if(is_due)?;
-        let region = self.log_for_writer(disk, number);
+        let region = self.log_for_writer(number, slot, link);
         let mut news = Vec::from_iter(open.log.seal());
         news.extend(verify(&mut open.log, false, || age));
         region.set_admits_writes(false);
@@ -228,15 +290,21 @@ impl World {
         Some(news)
     }
 
-    /// Returns the disk's log. The returned log accepts this node's writes only if the simulated
-    /// disk would accept them.
-    fn log_for_writer(&mut self, disk: usize, number: u8) -> RegionHandle {
-        let admits = !self.is_unresponsive(disk, number) && {
-            self.tokens += 1;
-            let unit = &mut self.disks[disk].unit;
-            let admitted = unit.accept_write(nexus(number), self.tokens, true);
-            matches!(admitted, Admission::Accepted { .. }) && unit.land_write(self.tokens)
-        };
+    /// Returns the disk's log. It accepts this node's writes only if the simulated disk accepts a
+    /// write on `link`.
+    fn log_for_writer(&mut self, number: u8, slot: Slot, link: Option<u16>) -> RegionHandle {
+        let one = self.slot(number, slot).expect("it has just worked");
+        one.writer.link = link.unwrap_or(one.writer.link);
+        let disk = one.disk;
+        let admits = link.is_some_and(|link| {
+            let admitted = self.write_block(disk, nexus(number, link));
+            self.on_write_answered(number, slot, link, admitted);
+            admitted
+        });
+        self.region_for(disk, number, admits)
+    }
+
+    fn region_for(&self, disk: usize, number: u8, admits: bool) -> RegionHandle {
         let log = self.disks[disk].log.clone();
         log.set_admits_writes(admits);
         log.set_fault(self.write_fault(disk, number));
@@ -244,13 +312,13 @@ impl World {
     }
 
     fn execute_claim(&mut self, number: u8, slot: Slot, claim: LogClaim) -> LogUpdate {
-        let (incarnation, now) = (self.rng.draw(), self.now);
+        let (incarnation, now, local) = (self.rng.draw(), self.now, self.local_time(number));
         let one = self.slot(number, slot).expect("it has just worked");
         (one.writer.open, one.writer.ticket) = (None, claim.ticket);
-        if !one.held {
+        if one.write_access(local) != WriteAccess::Granted {
             return LogUpdate::Ended("the disk is not held".into());
         }
-        let (disk, key) = (one.disk, one.key);
+        let (disk, key) = (one.disk, one.term().and_then(|term| term.key));
         one.writer.claimed_at = now;
         let (node, blank) = (self.hosts[&number].node.as_ref(), Database::new());
         let replica = node.map_or(&blank, |node| node.copy().database());
@@ -289,6 +357,9 @@ impl World {
         if let Some(one) = self.slot(number, slot) {
             one.writer.open = Some(open);
         }
+        if let Some(arbiter) = self.arbiter(number, slot) {
+            arbiter.claimed = Some(incarnation);
+        }
         opened
     }
 
@@ -308,14 +379,14 @@ impl World {
     fn execute_log_job(&mut self, number: u8, slot: Slot, job: LogJob) -> Vec<LogUpdate> {
         let now = self.local_time(number);
         let one = self.slot(number, slot).expect("it has just worked");
-        let (disk, is_proved) = (one.disk, one.is_proved(now));
-        let status = one.machine.as_ref().map(|machine| machine.status());
+        let (disk, is_proved) = (one.disk, one.write_access(now) == WriteAccess::Granted);
+        let is_settled = one.term().is_some_and(|term| term.is_owner);
         let Some(open) = &mut one.writer.open else {
             return TermLog::<RegionHandle>::without_log(&job)
                 .into_iter()
                 .collect();
         };
-        let news = open.execute_job(job.clone(), is_proved, status == Some(Status::Owner));
+        let news = open.execute_job(job.clone(), is_proved, is_settled);
         let is_of_a_set = open.is_of_a_set;
         one.writer.open.take_if(|open| open.log.has_ended());
         self.note_stored(&job, &news);

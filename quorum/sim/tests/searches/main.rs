@@ -24,6 +24,7 @@ mod power;
 mod recovery;
 mod replicated;
 mod roll;
+mod san;
 mod seeds;
 mod steps;
 mod topology;

@@ -46,16 +46,21 @@ pub(crate) enum Excuse {
     /// A cluster with hosted disks normally loses a machine at the end of the run. This step is
     /// skipped because the cluster has only one node.
     SingleNode,
+    /// A documented limit: old writes land through a REGISTER that took longer than a challenge.
+    LateRegister,
+    /// A documented limit: old writes land because a twin has registered the host's own nexus.
+    TwinOnTheSameNexus,
 }
 
 use Excuse::{
-    CorruptedCopy, EmptiedAfterRecovery, FirstCopyFromOneDisk, KnownOnOneDisk,
+    CorruptedCopy, EmptiedAfterRecovery, FirstCopyFromOneDisk, KnownOnOneDisk, LateRegister,
     LogOfEarlierMembership, LostByRecovery, LostByTheDisk, OnAMajority, OnAMajorityBeforeAClaim,
     OnAMajorityBeforeAWipe, OwnerWasRemoved, ReadsGoBack, RestartAfterLeaving, SingleNode,
+    TwinOnTheSameNexus,
 };
 
 impl Excuse {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 16] = [
         KnownOnOneDisk,
         LogOfEarlierMembership,
         OwnerWasRemoved,
@@ -70,6 +75,8 @@ impl Excuse {
         RestartAfterLeaving,
         EmptiedAfterRecovery,
         SingleNode,
+        LateRegister,
+        TwinOnTheSameNexus,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -88,6 +95,8 @@ impl Excuse {
             RestartAfterLeaving => "node that left is restarted to heal",
             EmptiedAfterRecovery => "node that missed a recovery is emptied to heal",
             SingleNode => "single node with hosted disks loses no machine",
+            LateRegister => "limit: a late REGISTER admits old writes",
+            TwinOnTheSameNexus => "limit: a twin on the same nexus admits old writes",
         }
     }
 }

@@ -5,7 +5,6 @@
 //! that pauses a host is judged only until then.
 
 use crate::cluster::World;
-use crate::cluster::contender::nexus;
 use crate::cluster::transitions::NodeRole;
 use quorum_core::Instant;
 use quorum_core::ids::Position;
@@ -22,8 +21,7 @@ pub(super) struct Reservations {
 
 /// Records that `disk` has executed a command of a host.
 pub(in crate::cluster) fn note_command(world: &mut World, disk: usize, number: u8) {
-    let unit = &world.disks[disk].unit;
-    if unit.holds(nexus(number)) || unit.is_reserved_by(nexus(number)) {
+    if world.holds_disk(number, disk) {
         let reservations = &mut world.checkers.reservations;
         reservations.confirmed_at.insert(number, world.now);
     }

@@ -9,6 +9,7 @@ mod groups;
 mod history;
 mod instances;
 pub(super) mod leases;
+pub(super) mod old_writes;
 pub(super) mod ordering;
 pub(super) mod outages;
 mod placement;
@@ -63,6 +64,7 @@ pub struct Checkers {
     pub(super) steps: steps::PerformedSteps,
     event_rate: quiescence::EventRate,
     reservations: leases::Reservations,
+    holders: old_writes::Holders,
     /// The content of each request that was refused.
     refused: BTreeMap<RequestId, Vec<u8>>,
     /// The hosts that have set their replica aside since it last moved.

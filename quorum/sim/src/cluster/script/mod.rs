@@ -54,6 +54,7 @@
 //! gathers N            waits until N holds the disks but has not started its epoch
 //! parks N              waits until the owner N has handed the disk over
 //! abstains N [M]       N gives up its disks for a recovery requested by M (default: N)
+//! always-releases      later arbiters open even a disk that they found reserved
 //! reset   power-loss   resets or power-cycles the disk
 //! lose K               the disk loses its last K writes, and its owner dies
 //! ```
@@ -299,6 +300,9 @@ impl Script {
             "out" => nodes?.into_iter().for_each(|node| world.unplug(node)),
             "in" => nodes?.into_iter().for_each(|node| world.plug_in(node)),
             "alone" => world.with_node(place(0)?, Node::start_alone),
+            "always-releases" => {
+                world.san.mistake = Some(super::san_runs::SanMistake::AlwaysReleases)
+            }
             "keep-disk" => world.save_disk_image(),
             "put-back" => world.restore_disk_image()?,
             "from-disk" => world.start_from_disk(place(0)?),
@@ -652,7 +656,7 @@ fn describe_disks(world: &World) -> String {
         let held: Vec<&str> = match host.single_disk() {
             Some(single) => vec![wwid(single.disk)],
             None => slots
-                .filter(|one| one.held)
+                .filter(|one| one.term().is_some())
                 .map(|one| wwid(one.disk))
                 .collect(),
         };

@@ -1,0 +1,13 @@
+//! The queued writes of a node that has lost the quorum disk.
+
+use crate::whole::run_cluster_script;
+use crate::worlds::read_script;
+use quorum_core::node::Guards;
+
+#[test]
+fn a_node_that_always_releases_lets_old_writes_land() {
+    let script = read_script("cluster", "an_evicted_winner_leaves_the_disk_closed");
+    let script = script.replacen("\ngroup ", "\nalways-releases\ngroup ", 1);
+    let why = run_cluster_script(Guards::default(), &script).expect_err("the disk is opened");
+    assert!(why.contains("write of 1 lands on the open disk"), "{why}");
+}
