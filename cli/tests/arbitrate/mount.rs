@@ -389,8 +389,13 @@ fn next_start_leaves_a_mount_alone_that_is_not_the_recorded_one() {
             .arg(&volume.device)
             .arg(&volume.target));
     };
-    let changes: [&dyn Fn(&World, &Volume); 4] = [
+    let changes: [&dyn Fn(&World, &Volume); 5] = [
         &mount_by_hand,
+        &|world, volume| {
+            // Older kernels have no unique IDs.
+            edit_record(world, |it| it["mount"]["unique_id"] = Value::Null);
+            mount_by_hand(world, volume);
+        },
         &|world, _| edit_record(world, |it| it["boot"] = "another".into()),
         &|world, _| edit_record(world, |it| it["mount"]["id"] = 0.into()),
         &|world, _| edit_record(world, |it| *it = "no record".into()),
@@ -404,5 +409,28 @@ fn next_start_leaves_a_mount_alone_that_is_not_the_recorded_one() {
             assert_eq!(code, Some(107), "{printed}");
             run(Command::new("umount").arg(&volume.target));
         }
+    });
+}
+
+#[test]
+fn kill_before_the_mount_is_recorded_leaves_nothing_mounted() {
+    with_volume(|world, volume| {
+        let mut first = start(world, volume);
+        let path = runtime_files(world, "mount+").pop().unwrap();
+        first.signal(Signal::SIGTERM);
+        assert_eq!(first.wait_for_exit().0, Some(143));
+        // The owner waits for this lock once the kernel has mounted the file system.
+        let record = File::create(path).unwrap();
+        record.lock().unwrap();
+        let mut owner = world.start(1, &[&volume.mount_option()], &["true"]);
+        let active = Path::new("/sys/fs/ext4").join(volume.device.trim_start_matches("/dev/"));
+        until("an active file system", || active.exists().then_some(()));
+        owner.signal(Signal::SIGKILL);
+        owner.wait_for_exit();
+        assert_safe!(!is_mounted(&volume.target), "a mount has no record");
+        drop(record);
+        let mut next = start(world, volume);
+        next.signal(Signal::SIGTERM);
+        assert_eq!(next.wait_for_exit().0, Some(143));
     });
 }

@@ -38,7 +38,7 @@ fn mapped_number(name: &str, roots: &Roots) -> Option<u32> {
     uuid.strip_prefix("part")?.split_once('-')?.0.parse().ok()
 }
 
-/// Returns the kernel's name of the disk that has the partition `name`, or `None` for other devices.
+/// Returns the kernel's name of a partition's disk, or `None` if `name` is no partition.
 #[must_use]
 pub fn disk_of_partition(name: &str, roots: &Roots) -> Option<String> {
     let dir = roots.block(name).canonicalize().ok()?;

@@ -12,7 +12,7 @@ pub mod exclusion;
 pub mod exit;
 pub mod files;
 pub mod memory;
-pub mod mount_id;
+pub mod mount_calls;
 pub mod oom;
 #[cfg(feature = "cluster")]
 pub mod partition_tool;

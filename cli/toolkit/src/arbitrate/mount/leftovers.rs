@@ -99,8 +99,8 @@ impl Leftovers {
             within(2 * OPEN_TIMEOUT, detach)
                 .ok_or_else(|| LeftoverError::Hangs(what.clone()))??;
             self.removed.push(format!(
-                "detached {what}, which process {pid} had left mounted; its unsynced data is \
-                 discarded"
+                "detached {what}, which process {pid} had left mounted; its unsynced data may be \
+                 lost"
             ));
         } else if has_ended && !is_out_of_reach(&record)? {
             fs::remove_file(path)?;

@@ -28,6 +28,7 @@ use nix::sys::statvfs::{FsFlags, fstatvfs};
 use quorum_arbiter::block::in_use;
 use quorum_arbiter::block::shutdown;
 use quorum_arbiter::internal::conflict;
+use quorum_arbiter::internal::mount_calls::UnattachedMount;
 use quorum_arbiter::internal::pinned::{Pinned, unmount_at};
 use quorum_arbiter::keeper::Cgroup;
 use record::RecordFile;
@@ -36,6 +37,7 @@ use scsi::disk::internal::foreign_paths;
 use scsi::linux::{Roots, block_nodes};
 use std::fs::{self, File, OpenOptions};
 use std::io;
+use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -117,46 +119,74 @@ impl Mount {
         }
         let target = Pinned::open(&self.target)?;
         let resolved = target.path().read_link()?;
-        let mut refused = io::Error::from_raw_os_error(libc::ENODEV);
+        let mut refused = Errno::ENODEV;
         for kind in block_fs_types(&fs::read_to_string("/proc/filesystems")?) {
-            let flags = MsFlags::MS_NODEV | MsFlags::MS_NOSUID;
-            match mount(
-                Some(&self.source),
-                &target.path(),
-                Some(kind.as_str()),
-                flags,
-                None::<&str>,
-            ) {
-                Ok(()) => {
-                    let recorded = self.record_mount(site, &resolved);
-                    if recorded.is_ok() || unmount_at(&resolved, MntFlags::MNT_DETACH).is_err() {
-                        *mounted_at = Some(resolved);
-                    }
-                    return recorded.map(|()| kind);
+            match self.mount_as(&kind, &target) {
+                Ok(unattached) => {
+                    // Without the first step, the mount is in its place already.
+                    *mounted_at = unattached.is_none().then(|| resolved.clone());
+                    self.record_and_attach(site, unattached, &target, &resolved)
+                        .inspect_err(|_| self.undo(&mut mounted_at))?;
+                    *mounted_at = Some(resolved);
+                    return Ok(kind);
                 }
                 // Wrong file system type.
-                Err(Errno::EINVAL) => {
-                    refused = io::Error::from_raw_os_error(libc::EINVAL);
-                }
+                Err(Errno::EINVAL) => refused = Errno::EINVAL,
                 Err(errno) => {
-                    refused = errno.into();
+                    refused = errno;
                     break;
                 }
             }
         }
+        let refused = io::Error::from(refused);
         Err(match conflict::describe(&self.source.to_string_lossy()) {
             Some(why) => io::Error::new(refused.kind(), format!("{refused}: {why}")),
             None => refused,
         })
     }
 
-    fn record_mount(&self, site: &Site, at: &Path) -> io::Result<()> {
-        let record = RecordFile::create(site, &self.source, at).map_err(|error| {
+    /// Mounts the device with one driver. Returns the mount that is still to be attached, or `None`
+    /// if the kernel can only mount at `target` in one step.
+    fn mount_as(&self, kind: &str, target: &Pinned) -> Result<Option<UnattachedMount>, Errno> {
+        let unattached = UnattachedMount::new(&self.source, kind)?;
+        if unattached.is_none() {
+            let (source, flags) = (&self.source, MsFlags::MS_NODEV | MsFlags::MS_NOSUID);
+            mount(
+                Some(source),
+                &target.path(),
+                Some(kind),
+                flags,
+                None::<&str>,
+            )?;
+        }
+        Ok(unattached)
+    }
+
+    /// Records the mount first, so that a kill at any time leaves none without a record.
+    fn record_and_attach(
+        &self,
+        site: &Site,
+        unattached: Option<UnattachedMount>,
+        target: &Pinned,
+        at: &Path,
+    ) -> io::Result<()> {
+        let record = match &unattached {
+            Some(root) => RecordFile::create(site, &self.source, at, root.as_fd()),
+            None => RecordFile::create(site, &self.source, at, Pinned::open(at)?.as_fd()),
+        };
+        *self.record() = Some(record.map_err(|error| {
             let directory = site.runtime_dir.display();
             io::Error::other(format!("cannot record the mount in {directory}: {error}"))
-        })?;
-        *self.record() = Some(record);
-        Ok(())
+        })?);
+        Ok(unattached.map_or(Ok(()), |root| root.attach(target.as_fd()))?)
+    }
+
+    /// Removes a mount that could not be recorded or attached.
+    fn undo(&self, mounted_at: &mut Option<PathBuf>) {
+        let place = mounted_at.as_deref();
+        if place.is_none_or(|at| unmount_at(at, MntFlags::MNT_DETACH).is_ok()) {
+            self.forget(mounted_at);
+        }
     }
 
     /// Adds the command's cgroup to the record of the mount.

@@ -8,14 +8,14 @@ use nix::sys::statvfs::{FsFlags, fstatvfs};
 use quorum_arbiter::arbiter::internal::host_file_name;
 use quorum_arbiter::block::mounts::{self, Table};
 use quorum_arbiter::host::boot_id;
-use quorum_arbiter::internal::mount_id::unique_mount_id;
+use quorum_arbiter::internal::mount_calls::{mount_id, unique_mount_id};
 use quorum_arbiter::internal::pinned::Pinned;
 use quorum_arbiter::keeper::Cgroup;
 use scsi::internal::lock_file::{self, Sharing};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, Read};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -60,8 +60,8 @@ struct MountId {
     /// The ID in `mountinfo`, which the kernel gives to the next mount once this one is gone.
     id: u64,
     unique_id: Option<u64>,
-    /// The file system's device number.
-    file_system: u64,
+    /// The number of the block device.
+    device: u64,
 }
 
 #[derive(Serialize, Deserialize, Debug)]
@@ -118,7 +118,7 @@ impl Record {
 
     /// Returns whether a line of a mount table may be the recorded mount.
     pub(super) fn matches(&self, mount: &mounts::Mount) -> bool {
-        (mount.id, mount.file_system) == (self.mount.id, self.mount.file_system)
+        mount.id == self.mount.id && mount.is_on(self.mount.device)
     }
 }
 
@@ -131,10 +131,13 @@ pub(super) struct RecordFile {
 }
 
 impl RecordFile {
-    /// Records the mount of `source` that this process has just made at `at`.
-    pub(super) fn create(site: &Site, source: &Path, at: &Path) -> io::Result<Self> {
-        let table = Table::own()?;
-        let mount = table.at(at).ok_or(io::ErrorKind::NotFound)?;
+    /// Records this process's mount of `source`, whose place is `at`.
+    pub(super) fn create(
+        site: &Site,
+        source: &Path,
+        at: &Path,
+        root: BorrowedFd<'_>,
+    ) -> io::Result<Self> {
         let record = Record {
             pid: std::process::id(),
             boot: boot_id()?,
@@ -143,9 +146,9 @@ impl RecordFile {
             source: source.canonicalize()?,
             at: at.to_owned(),
             mount: MountId {
-                id: mount.id,
-                unique_id: unique_mount_id(Pinned::open(at)?.as_fd()),
-                file_system: mount.file_system,
+                id: mount_id(root)?,
+                unique_id: unique_mount_id(root),
+                device: fs::metadata(source)?.rdev(),
             },
             cgroup: None,
         };
