@@ -162,7 +162,8 @@ fn mount_in_another_namespace_blocks_release_and_names_the_process() {
         assert_eq!(world.registrations(), 1);
         drop(container);
         start_and_stop(world, volume);
-        assert_eq!(world.registrations(), 0);
+        // That start has found the disk reserved, and so leaves it reserved.
+        assert_eq!(world.registrations(), 1);
     });
 }
 
