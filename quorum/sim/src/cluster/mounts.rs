@@ -60,7 +60,7 @@ impl World {
         self.tokens += 1;
         let mount = Mount {
             disk,
-            successor: old_writes::other_holder(self, disk, number),
+            successor: None,
             id: self.tokens,
             is_queueing: false,
             is_shut_down: false,

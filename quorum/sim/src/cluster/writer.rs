@@ -57,7 +57,7 @@ impl World {
         if job == LogJob::Park {
             Checkers::check_hand_over(self, number);
         }
-        // Without write faults a test takes no time, so that it does not shift a seed's other events.
+        // Without faults a test takes no time, so that it does not shift a seed's other events.
         if job == LogJob::TestWrite && self.write_faults.is_empty() {
             let (access, link) = self.route(number, slot);
             if access != WriteAccess::Wait && (link.is_some() || !self.san.is_faulty) {

@@ -72,7 +72,7 @@ pub(super) const fn damage_without(guard: Guard) -> Entry {
         // b holds a disk that it cannot use, so the owner loses its majority.
         Guard::LooksBeforeTaking => availability(
             Script("nodes_that_reach_different_pairs_of_disks_have_one_owner"),
-            "membership: a was lost",
+            "a: seeks\nb: seeks",
         ),
         Guard::LeadingDiskIsTaken => availability(
             Script("a_change_whose_end_is_only_on_removed_disks_is_taken_over"),

@@ -152,7 +152,7 @@ pub(super) const fn damage_without(guard: Guard) -> Entry {
         Guard::TurnsMoveOn => availability(Script("contenders_take_turns"), "b c\nb c"),
         Guard::HeirGoesFirst => availability(
             Script("a_disk_that_was_promised_is_taken_by_its_heir_first"),
-            "placement: e did not take over the quorum disk; b owns it",
+            "placement: e did not take over the quorum disk; c owns it",
         ),
         // The members keep challenging the winner.
         Guard::WinnerIsHeard => availability(Script("contenders_take_turns"), "e: member\nb c d e"),

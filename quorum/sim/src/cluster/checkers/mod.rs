@@ -64,7 +64,7 @@ pub struct Checkers {
     pub(super) steps: steps::PerformedSteps,
     event_rate: quiescence::EventRate,
     reservations: leases::Reservations,
-    holders: old_writes::Holders,
+    limits: old_writes::Limits,
     /// The content of each request that was refused.
     refused: BTreeMap<RequestId, Vec<u8>>,
     /// The hosts that have set their replica aside since it last moved.

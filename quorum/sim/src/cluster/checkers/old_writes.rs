@@ -10,14 +10,8 @@ use quorum_core::Instant;
 use scsi::reservation::Key;
 use std::collections::BTreeMap;
 
-/// Who has really held each disk, and how some nexuses got their keys.
-#[derive(Default)]
-pub(super) struct Holders {
-    /// The last holder of each disk, and whether it was a twin of that node.
-    last: BTreeMap<usize, (u8, bool)>,
-    /// The documented limit that covers the last REGISTER of a nexus, by disk.
-    limits: BTreeMap<(usize, Nexus), Excuse>,
-}
+/// The documented limit that covers the last REGISTER of a nexus, by disk and nexus.
+pub(super) type Limits = BTreeMap<(usize, Nexus), Excuse>;
 
 /// Records that an arbiter reports the disk as held, if that is still true.
 pub(in crate::cluster) fn note_holder(world: &mut World, client: Client, key: Option<Key>) {
@@ -26,19 +20,12 @@ pub(in crate::cluster) fn note_holder(world: &mut World, client: Client, key: Op
         return;
     }
     let holder = (client.number, client.twin.is_some());
-    world.checkers.holders.last.insert(client.disk, holder);
     for (number, host) in &mut world.hosts {
         let mount = host.mount.as_mut().filter(|it| it.disk == client.disk);
         if let Some(mount) = mount.filter(|_| holder != (*number, false)) {
             mount.successor.get_or_insert(client.number);
         }
     }
-}
-
-/// Returns the last holder of a disk, unless that is this host.
-pub(in crate::cluster) fn other_holder(world: &World, disk: usize, number: u8) -> Option<u8> {
-    let holder = *world.checkers.holders.last.get(&disk)?;
-    (holder != (number, false)).then_some(holder.0)
 }
 
 /// Records that the disk has executed a REGISTER.
@@ -50,7 +37,7 @@ pub(in crate::cluster) fn note_register(
 ) {
     let is_late = world.now > sent_at + world.times.arbitration.challenge_wait;
     let limit = client.twin.map(|_| Excuse::TwinOnTheSameNexus);
-    let limits = &mut world.checkers.holders.limits;
+    let limits = &mut world.checkers.limits;
     match limit.or(is_late.then_some(Excuse::LateRegister)) {
         Some(limit) => limits.insert((client.disk, nexus), limit),
         None => limits.remove(&(client.disk, nexus)),
@@ -63,7 +50,7 @@ pub(in crate::cluster) fn check_landed(world: &mut World, number: u8, mount: &Mo
         return;
     };
     let unit = &world.disks[mount.disk].unit;
-    let limit = world.checkers.holders.limits.get(&(mount.disk, on));
+    let limit = world.checkers.limits.get(&(mount.disk, on));
     let is_open = unit.is_open();
     match limit.filter(|_| !is_open && unit.key_of(on).is_some()) {
         // A limit counts the clusters that it excuses, however many writes land in each.
