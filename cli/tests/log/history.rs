@@ -7,6 +7,7 @@ use qlog::internal::{Claimant, record_term};
 use qlog::storage::FileStorage;
 use qlog::{Claim, Fencing, Log, Owner};
 use serde_json::json;
+use std::process::Command;
 
 fn claim(world: &World, node: u32, term_id: u64) -> Log<FileStorage> {
     let file = FileStorage::open_for_writing(&world.path("q")).unwrap();
@@ -54,6 +55,28 @@ fn terms_show_how_they_began_and_where_some_are_missing() {
         history["gaps"],
         json!([{"first_epoch": 1, "last_epoch": 7, "expired": true}])
     );
+}
+
+/// The image is a disk that `qctl arbitrate` 0.1.5 owned four times. The release wrote it, so it
+/// must never be regenerated.
+#[test]
+fn the_terms_that_a_release_recorded_are_listed_and_continued() {
+    let world = World::new();
+    std::fs::write(world.path("q.gz"), include_bytes!("0.1.5-history.gz")).unwrap();
+    let unpacked = Command::new("gunzip").arg(world.path("q.gz")).status();
+    assert!(unpacked.unwrap().success());
+    assert_eq!(world.code("log verify q"), 0);
+    claim(&world, 2, 5).park().unwrap();
+    assert_snapshot!(String::from_utf8(world.output("log history q").stdout).unwrap(), @r"
+    EPOCH     TIME                      EVENT
+    1         2027-01-03T08:57:35.162Z  node 1 on vm: first
+    2         2027-01-03T08:57:35.746Z  node 2 on vm: hand-over
+    3         2027-01-03T08:57:37.195Z  node 1 on vm: takeover
+    4         2027-01-03T08:57:38.329Z  node 1 on vm: restart
+    5         1970-01-01T00:00:05.000Z  node 2 on host 2: takeover
+
+    the last owner, node 2, has handed the log over
+    ");
 }
 
 #[test]

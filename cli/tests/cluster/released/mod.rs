@@ -9,7 +9,8 @@ use crate::world::{World, until};
 use quorum::service::store;
 use quorum_core::database::Database;
 use quorum_core::history::Ledger;
-use quorum_core::resource::internal::Holdings;
+use quorum_core::level::Level;
+use quorum_core::resource::internal::{Holdings, Record, Traits, was_mounted};
 use quorum_core::views::Views;
 use serde_json::json;
 use std::process::Command;
@@ -29,15 +30,16 @@ fn start_and_upgrade(archive: &[u8], level: u32, check: impl Fn(&World)) -> Data
     let stored = store::read(&replica, None).unwrap();
 
     let _service = world.serve("a");
-    let status = until("a healthy cluster that runs the group", || {
+    until("a healthy cluster that runs the group", || {
         let status = world.run("a", &["status"]);
         let runs = status.document["groups"][0]["state"] == "online";
-        (status.code == 0 && runs).then_some(status.document)
+        (status.code == 0 && runs).then_some(())
     });
-    assert_eq!(status["versions"]["level"], level);
+    let plan = world.run_line("a", "cluster upgrade --dry-run").done();
+    assert_eq!(plan["versions"]["level"], level);
     check(&world);
     let upgrade = world.run_line("a", "cluster upgrade --yes").done();
-    assert_eq!(upgrade["changed"], true);
+    assert_eq!(upgrade["changed"], Level::new(level) < Level::NEWEST);
     check(&world);
     stored.database().clone()
 }
@@ -79,6 +81,17 @@ fn files_of_level_4_open() {
     });
 }
 
+#[test]
+fn files_of_level_5_with_the_profile_medium_open() {
+    let name = "released::files_of_level_5_with_the_profile_medium_open";
+    run_in_namespace(name, || {
+        start_and_upgrade(include_bytes!("0.1.5-level-5.tar.gz"), 5, |world| {
+            assert!(world.text("a", "status").contains("PROFILE   medium"));
+            assert!(world.text("a", "config get apps/colour").contains("green"));
+        });
+    });
+}
+
 /// These two files are from a node whose group `files` had reserved a disk. They name a device of
 /// another machine, so no service starts from them.
 #[test]
@@ -92,4 +105,16 @@ fn records_of_a_data_disk_open() {
     assert_eq!(record.user(&views).unwrap().name, "files");
     assert_eq!(record.assignment, holdings.assignment);
     assert_eq!(Vec::from_iter(holdings.disks_of("disk")), [&record.disk]);
+}
+
+/// This replica is from a node whose group `files` had formatted and mounted a file system. The
+/// reserved disk was emulated, so its traits are recorded but empty.
+#[test]
+fn records_of_a_mount_and_of_a_disks_traits_open() {
+    let stored = store::read(include_bytes!("0.1.5-data-disk.replica"), None).unwrap();
+    let views = Views::of(stored.database());
+    let record = Record::of(&views, "naa.38ce7ce864fe44d3").unwrap();
+    assert_eq!(record.traits, Some(Traits::default()));
+    let group = record.user(&views).unwrap();
+    assert!(was_mounted(&views, group, &group.resources["disk"]));
 }
