@@ -1,7 +1,8 @@
 //! `job_queue DISK NODE VERSION`: the leader adds and takes jobs, and every node follows the queue.
 //!
 //! The leader obeys these lines: `resign`, `fill` (add jobs until the log is full), `drain` (add no
-//! more), and `upgrade` (use the records of version 2, which version 1 cannot replay).
+//! more), `upgrade` (use the records of version 2, which version 1 cannot replay), and `drop` (end
+//! the term without a hand-over, and only follow until the next line).
 #![expect(clippy::print_stdout, reason = "an example")]
 
 use quorum::election::{Election, Error, Leader, Rejection, State, StateError};
@@ -99,7 +100,13 @@ fn run<const VERSION: u8>(disk: &str, node: u8) -> Result<(), Error> {
     loop {
         let leader = election.campaign().wait()?;
         let term = leader.fencing_number();
-        let ended = lead(&leader, &orders).and(leader.resign().wait());
+        let led = lead(&leader, &orders);
+        if matches!(led, Ok(Ending::Drop)) {
+            drop(leader);
+            let _any_line = orders.recv();
+            continue;
+        }
+        let ended = led.and(leader.resign().wait());
         println!("term {term} ended: {ended:?}");
     }
 }
@@ -122,10 +129,15 @@ fn follow<const VERSION: u8>(election: &Election<Queue<VERSION>>) -> Result<(), 
     }
 }
 
+enum Ending {
+    Resign,
+    Drop,
+}
+
 fn lead<const VERSION: u8>(
     leader: &Leader<Queue<VERSION>>,
     orders: &mpsc::Receiver<String>,
-) -> Result<(), Error> {
+) -> Result<Ending, Error> {
     let summary =
         |it: &Queue<VERSION>| (it.records, it.jobs.len(), it.is_upgraded, it.taken.clone());
     let (term, mut order) = (leader.fencing_number(), String::new());
@@ -143,7 +155,8 @@ fn lead<const VERSION: u8>(
             "put"
         };
         let change = match order.as_str() {
-            "resign" => return Ok(()),
+            "resign" => return Ok(Ending::Resign),
+            "drop" => return Ok(Ending::Drop),
             "fill" => format!("{verb} {term}.{records:<2000}"),
             _ if order == "drain" || jobs > 5 => "take".to_owned(),
             _ => format!("{verb} {term}.{records:<500}"),
