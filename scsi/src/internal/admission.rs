@@ -219,7 +219,7 @@ impl PathTest {
             new,
             options,
         };
-        send(path, &verb, self.timeout)
+        send(slice::from_mut(path), 0, &verb, self.timeout)
     }
 
     fn read_back(&mut self, paths: &mut [Path], index: usize) -> Result<(), Defect> {

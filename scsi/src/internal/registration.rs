@@ -80,10 +80,10 @@ impl Host<'_> {
         }
         let mut failed = Vec::new();
         for (index, [mut verb, after_conflict]) in todo {
-            let mut answer = send(&mut self.paths[index], &verb, self.timeout);
+            let mut answer = send(self.paths, index, &verb, self.timeout);
             if matches!(answer, Answer::Conflict { .. }) {
                 verb = after_conflict;
-                answer = send(&mut self.paths[index], &verb, self.timeout);
+                answer = send(self.paths, index, &verb, self.timeout);
             }
             let path = self.paths[index].name.clone();
             if is_path_failure(&answer) && failed.len() + 1 < self.paths.len() {
@@ -207,7 +207,7 @@ impl Host<'_> {
                 new: None,
                 options: options_keeping(&can, &self.registrations_of(&state, index)),
             };
-            let answer = send(&mut self.paths[index], &verb, self.timeout);
+            let answer = send(self.paths, index, &verb, self.timeout);
             // A conflict means that this path does not have the key.
             if !matches!(answer, Answer::Done(_) | Answer::Conflict { .. }) {
                 error = DiskError::command(verb, answer);
@@ -225,12 +225,8 @@ impl Host<'_> {
         let mut indices = 0..self.paths.len();
         let has_key = |index| {
             self.may_have_key(&state, index)
-                && match_session(
-                    &mut self.paths[index],
-                    &state,
-                    self.timeout,
-                    &mut Vec::new(),
-                ) != SessionMatch::Stale
+                && match_session(self.paths, index, &state, self.timeout, &mut Vec::new())
+                    != SessionMatch::Stale
         };
         if !indices.any(has_key) {
             return Err(DiskError::NotRegistered(self.key));

@@ -52,9 +52,11 @@ pub fn read_capabilities(paths: &mut [Path], timeout: Duration) -> Result<Capabi
     }
 }
 
-/// Sends an operation, and repeats it after a unit attention, which means that it was not executed.
-pub(super) fn send(path: &mut Path, verb: &Verb, timeout: Duration) -> Answer {
-    let mut perform = || busy::perform(&mut path.reservations, verb, timeout, || true).answer;
+/// Sends an operation on the path at `index`, and repeats it after a unit attention, which means
+/// that it was not executed.
+pub(super) fn send(paths: &mut [Path], index: usize, verb: &Verb, timeout: Duration) -> Answer {
+    let (is_only_path, path) = (paths.len() == 1, &mut paths[index].reservations);
+    let mut perform = || busy::perform(path, verb, timeout, is_only_path, || true).answer;
     let mut answer = perform();
     for _ in 0..ATTENTIONS_MAX {
         if !matches!(answer, Answer::Attention(_)) {
@@ -84,33 +86,29 @@ impl<'a> Route<'a> {
     /// Sends an operation on the current path. After any failure the next path is used, because
     /// even a conflict may only mean that this path is not registered.
     pub(super) fn send(&mut self, verb: &Verb) -> Answer {
-        let Some(path) = self.paths.get_mut(self.current) else {
+        if self.paths.is_empty() {
             return Answer::NotSent(Unsent::NoPath("the disk has no path".to_owned()));
-        };
-        let answer = send(path, verb, self.timeout);
+        }
+        let answer = send(self.paths, self.current, verb, self.timeout);
         if !matches!(answer, Answer::Done(_)) {
             self.current = (self.current + 1) % self.paths.len();
         }
         answer
     }
 
-    /// Tries an operation on each path at most once, for as long as `try_next` accepts the failure.
+    /// Tries an operation on each path in turn, for as long as `try_next` accepts the failure.
     pub(super) fn send_on_any(
         &mut self,
         verb: &Verb,
         try_next: fn(&Answer) -> bool,
     ) -> Result<Reply, Answer> {
-        let mut left = self.paths.len();
-        loop {
-            let answer = self.send(verb);
-            if let Answer::Done(reply) = answer {
-                return Ok(reply);
-            }
-            if left <= 1 || !try_next(&answer) {
-                return Err(answer);
-            }
-            left -= 1;
+        let (paths, timeout) = (self.paths.len(), self.timeout);
+        let is_final = |answer: &Answer| matches!(answer, Answer::Done(_)) || !try_next(answer);
+        let answer = busy::on_any_path(paths, verb, timeout, || self.send(verb), is_final);
+        if let Answer::Done(reply) = answer {
+            return Ok(reply);
         }
+        Err(answer)
     }
 
     pub(super) fn put_current_first(self) {

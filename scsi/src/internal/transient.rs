@@ -12,6 +12,7 @@
 //! Invariant: all tries end within the command's timeout, so to the caller they are one slow
 //! command. An unknown outcome, a unit attention and a conflict are never repeated.
 
+use crate::device::Completion;
 use crate::reservation::{Answer, Refusal, Uncertainty, Verb};
 use crate::wire::sense::{Sense, key};
 use crate::wire::status::Status;
@@ -54,6 +55,22 @@ impl Transient {
             Refusal::Sense(sense) => Self::of_sense(sense, verb.is_read()),
             Refusal::Function(_) | Refusal::Malformed(_) => None,
         }
+    }
+
+    /// Classifies the completion of a command. `is_read` is whether that changes nothing. A
+    /// deferred error is never transient, because it reports the failure of an earlier command.
+    #[must_use]
+    pub fn of_completion(done: &Completion, is_read: bool) -> Option<Self> {
+        if done.status != Status::CHECK_CONDITION {
+            return is_busy(done.status).then_some(Self::Busy);
+        }
+        Self::of_sense(&done.sense.filter(|sense| !sense.deferred)?, is_read)
+    }
+
+    /// Returns whether to try again on the same path, given whether no other could be used.
+    #[must_use]
+    pub fn is_awaited(self, is_only_path: bool) -> bool {
+        self == Self::Busy || is_only_path
     }
 
     /// Classifies the sense data of a command. `is_read` is whether that changes nothing.

@@ -4,8 +4,8 @@
 //! from the session that it has replaced. The probe is a WRITE of no blocks, which changes neither
 //! the medium nor the generation. LIO admits it from any nexus, so it only supplements the list.
 
-use super::busy::{self, is_busy};
-use super::own;
+use super::transient::Transient;
+use super::{busy, own};
 use crate::device::{Completion, Data};
 use crate::disk::{AccessMethod, Path};
 use crate::reservation::{Attention, PersistentState, Registration};
@@ -28,13 +28,16 @@ pub enum SessionMatch {
     Unknown,
 }
 
-/// Probes a path if its session ID is unknown. Adds the drained unit attentions to `attentions`.
+/// Probes the path at `index` if its session ID is unknown. Adds the drained unit attentions to
+/// `attentions`.
 pub fn match_session(
-    path: &mut Path,
+    paths: &mut [Path],
+    index: usize,
     state: &PersistentState,
     timeout: Duration,
     attentions: &mut Vec<Attention>,
 ) -> SessionMatch {
+    let path = &paths[index];
     let is_doubtful = |entry: &&Registration| {
         own::may_cover(path, entry) && own::may_be_earlier_session(path, entry)
     };
@@ -45,21 +48,26 @@ pub fn match_session(
     if !doubtful.iter().all(|entry| lets_write(state, entry)) {
         return SessionMatch::Unknown;
     }
-    match probe(path, timeout, attentions) {
+    match probe(paths, index, timeout, attentions) {
         Some(true) => SessionMatch::Confirmed,
         Some(false) => SessionMatch::Stale,
         None => SessionMatch::Unknown,
     }
 }
 
-/// Returns whether writes on this path end in a reservation conflict.
-pub fn is_shut_out(path: &mut Path, state: &PersistentState, timeout: Duration) -> bool {
+/// Returns whether writes on the path at `index` end in a reservation conflict.
+pub fn is_shut_out(
+    paths: &mut [Path],
+    index: usize,
+    state: &PersistentState,
+    timeout: Duration,
+) -> bool {
     let is_unlisted = !state
         .registrations
         .iter()
-        .any(|entry| own::may_cover(path, entry));
+        .any(|entry| own::may_cover(&paths[index], entry));
     state.reservation.is_some()
-        && (is_unlisted || probe(path, timeout, &mut Vec::new()) == Some(false))
+        && (is_unlisted || probe(paths, index, timeout, &mut Vec::new()) == Some(false))
 }
 
 fn lets_write(state: &PersistentState, entry: &Registration) -> bool {
@@ -68,15 +76,25 @@ fn lets_write(state: &PersistentState, entry: &Registration) -> bool {
 }
 
 /// Returns whether the disk admits the probe, or `None` if the outcome proves nothing.
-fn probe(path: &mut Path, timeout: Duration, attentions: &mut Vec<Attention>) -> Option<bool> {
+fn probe(
+    paths: &mut [Path],
+    index: usize,
+    timeout: Duration,
+    attentions: &mut Vec<Attention>,
+) -> Option<bool> {
+    let (is_only_path, path) = (paths.len() == 1, &mut paths[index]);
     let speaks_scsi = !matches!(path.way, AccessMethod::IocPr | AccessMethod::Nvme);
     let device = path.device.as_mut().filter(|_| speaks_scsi)?;
     let (range, access) = (BlockRange::new(0, 0), Access::default());
     let cdb = Command::Write { range, access }.cdb();
     for _ in 0..ATTENTIONS_MAX {
         let send = |left| device.execute(&cdb, Data::None, left).ok();
-        let was_busy =
-            |done: &Option<Completion>| done.as_ref().is_some_and(|done| is_busy(done.status));
+        let was_busy = |done: &Option<Completion>| {
+            let why = done
+                .as_ref()
+                .and_then(|done| Transient::of_completion(done, true));
+            why.is_some_and(|why| why.is_awaited(is_only_path))
+        };
         let done = busy::repeat(timeout.min(TIMEOUT_MAX), send, was_busy, || true)?;
         match done.status {
             Status::GOOD => return Some(true),

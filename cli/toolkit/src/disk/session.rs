@@ -390,14 +390,14 @@ impl Session {
             (Reply::State(state), mut attentions) => {
                 let (mut stale, mut unconfirmed) = (Vec::<usize>::new(), Vec::new());
                 for index in self.working_paths() {
-                    let (path, mut drained) = (&mut self.disk.paths[index], Vec::new());
-                    match match_session(path, &state, self.timeout, &mut drained) {
+                    let (paths, mut drained) = (&mut self.disk.paths, Vec::new());
+                    match match_session(paths, index, &state, self.timeout, &mut drained) {
                         SessionMatch::Confirmed => {}
                         SessionMatch::Stale => stale.push(index),
                         SessionMatch::Unknown => unconfirmed.push(index),
                     }
                     attentions.extend(drained.into_iter().map(|attention| PathAttention {
-                        path: path.name.clone(),
+                        path: paths[index].name.clone(),
                         attention,
                     }));
                 }

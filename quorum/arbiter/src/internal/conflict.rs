@@ -17,10 +17,10 @@ pub fn describe(name: &str) -> Option<String> {
         Err(_) => return None,
     };
     let state = read_state(&mut disk.paths, options.bound).ok()?;
-    let path = disk
-        .paths
-        .iter_mut()
-        .find_map(|path| is_shut_out(path, &state, options.bound).then_some(&path.name))?;
+    let mut indices = 0..disk.paths.len();
+    let index =
+        indices.find(|index| is_shut_out(&mut disk.paths, *index, &state, options.bound))?;
+    let path = &disk.paths[index].name;
     Some(format!(
         "writes through {path} end in a reservation conflict; see `qctl disk pr audit {name}`"
     ))

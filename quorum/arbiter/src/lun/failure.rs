@@ -1,6 +1,7 @@
 //! Why a command has failed, and what that allows the caller to conclude.
 
 use scsi::device::{Completion, DeviceError};
+use scsi::internal::transient::Transient;
 use scsi::reservation::Unsent;
 use scsi::wire::sense::key;
 use scsi::wire::status::Status;
@@ -19,6 +20,8 @@ pub(super) enum Cause {
     /// This process may not use the device, or the device cannot hold a log safely.
     NotPermitted,
     TimedOut,
+    /// The controller behind the path is changing its state, and may soon respond again.
+    Transition,
     /// The connection was lost, or the path or the unit is busy or not ready.
     Unavailable,
     Other,
@@ -33,6 +36,7 @@ impl Cause {
             | Self::NotSent
             | Self::NotPermitted
             | Self::TimedOut
+            | Self::Transition
             | Self::Unavailable
             | Self::Other => true,
         }
@@ -64,9 +68,11 @@ impl Failure {
         Self { cause, text }
     }
 
-    pub(super) fn refused(command: &str, completion: &Completion) -> Self {
+    pub(super) fn refused(command: &str, completion: &Completion, is_read: bool) -> Self {
+        let transient = Transient::of_completion(completion, is_read);
         let sense = completion.sense.as_ref();
         let cause = match (completion.status, sense.map(|sense| sense.key)) {
+            _ if transient == Some(Transient::Transition) => Cause::Transition,
             (Status::RESERVATION_CONFLICT, _) => Cause::Conflict,
             (Status::BUSY | Status::TASK_SET_FULL, _) => Cause::Unavailable,
             (_, Some(key::NOT_READY)) => Cause::Unavailable,
@@ -92,7 +98,7 @@ impl From<Failure> for io::Error {
             Cause::Conflict => ErrorKind::PermissionDenied,
             Cause::InvalidField | Cause::NotPermitted => ErrorKind::Unsupported,
             Cause::NotSent => ErrorKind::InvalidInput,
-            Cause::TimedOut | Cause::Unavailable => ErrorKind::HostUnreachable,
+            Cause::TimedOut | Cause::Transition | Cause::Unavailable => ErrorKind::HostUnreachable,
             Cause::Attention | Cause::Other => ErrorKind::NotConnected,
         };
         Self::new(kind, failure.text)

@@ -16,7 +16,8 @@
 //! * after an unanswered write, another path writes only once that write can no longer land. An
 //!   arbiter from [`crate::arbiter::Arbiter::start_on_disk`] ensures that by fencing the lost path;
 //! * a write succeeds only if all its bytes were transferred. It is repeated only if the unit has
-//!   not executed it, because the unit was busy or the write too long;
+//!   not executed it, because the unit was busy or in transition, or the write too long. A write
+//!   or flush that ends in ABORTED COMMAND may have been executed in part, and is not repeated;
 //! * a write and its flush use the same path;
 //! * a failed read is tried on each path. If none responds, it is retried in smaller pieces for a
 //!   limited time, and by an owner only after another clean round;
@@ -408,7 +409,7 @@ impl Lun {
                     if lock(reads).shrink_after_refusal(step, self.shared.transfer_bytes_min()) => {
                 }
                 Cause::NotSent if lock(reads).shrink_after_refusal(step, TRANSFER_BYTES_MAX) => {}
-                Cause::TimedOut | Cause::Unavailable | Cause::NotSent => {
+                Cause::TimedOut | Cause::Transition | Cause::Unavailable | Cause::NotSent => {
                     if failure.cause == Cause::TimedOut && lock(reads).shrink_after_timeout(step) {
                         progress_at = Instant::now();
                     }

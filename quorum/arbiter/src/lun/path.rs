@@ -10,7 +10,8 @@ use crate::arbiter::LogPaths;
 use quorum_protocol::arbitration::PathId;
 use quorum_protocol::arbitration::internal::PathReport;
 use scsi::device::{Companion, Completion, Data, Device, DeviceError};
-use scsi::internal::busy::{self, is_busy};
+use scsi::internal::busy;
+use scsi::internal::transient::Transient;
 use scsi::wire::capacity::ALLOCATION_LENGTH_16;
 use scsi::wire::cdb::{Cdb, Command};
 use scsi::wire::sense::key;
@@ -31,6 +32,8 @@ pub(super) struct LunPath {
 struct State {
     lost_write: LostWrite,
     has_responded: bool,
+    /// Whether the unit has another path, on which a read can be tried instead.
+    has_alternative: bool,
     /// When the path was last found to accept I/O, unless a command has failed since.
     ready_at: Option<Instant>,
 }
@@ -67,7 +70,11 @@ impl LunPath {
         }
     }
 
-    /// Sends one command, and returns the number of bytes transferred.
+    pub(super) fn record_alternative(&self) {
+        lock(&self.state).has_alternative = true;
+    }
+
+    /// Sends one command that changes nothing, and returns the number of bytes transferred.
     pub(super) fn send(
         &self,
         name: &str,
@@ -209,7 +216,7 @@ pub(super) struct IdlePath<'a> {
 }
 
 impl IdlePath<'_> {
-    /// Sends one command, and returns the number of bytes transferred.
+    /// Sends one command that changes nothing, and returns the number of bytes transferred.
     pub(super) fn send(
         &mut self,
         name: &str,
@@ -217,19 +224,33 @@ impl IdlePath<'_> {
         data: Data<'_>,
         timeout: Duration,
     ) -> Result<usize, Failure> {
-        self.send_while(name, cdb, data, timeout, || true)
+        self.send_with_repeats(name, cdb, data, timeout, true, || true)
     }
 
-    /// Like [`Self::send`], but asks `may_repeat` before it tries a busy unit again.
+    /// Sends a write or a flush, and asks `may_repeat` before each further try. It waits for a
+    /// transition even if the unit has other paths, because none of them could take its place.
     pub(super) fn send_while(
+        &mut self,
+        name: &str,
+        cdb: &Cdb,
+        data: Data<'_>,
+        timeout: Duration,
+        may_repeat: impl Fn() -> bool,
+    ) -> Result<usize, Failure> {
+        self.send_with_repeats(name, cdb, data, timeout, false, may_repeat)
+    }
+
+    fn send_with_repeats(
         &mut self,
         name: &str,
         cdb: &Cdb,
         mut data: Data<'_>,
         timeout: Duration,
+        is_read: bool,
         may_repeat: impl Fn() -> bool,
     ) -> Result<usize, Failure> {
         let is_write = matches!(data, Data::Out(_));
+        let is_only_path = !is_read || !lock(&self.path.state).has_alternative;
         let send = |left| {
             let data = match &mut data {
                 Data::None => Data::None,
@@ -238,14 +259,16 @@ impl IdlePath<'_> {
             };
             self.device.execute(cdb, data, left)
         };
-        let was_busy =
-            |sent: &Result<Completion, _>| sent.as_ref().is_ok_and(|done| is_busy(done.status));
+        let is_awaited = |done: &Completion| {
+            Transient::of_completion(done, is_read).is_some_and(|why| why.is_awaited(is_only_path))
+        };
+        let was_busy = |sent: &Result<Completion, _>| sent.as_ref().is_ok_and(is_awaited);
         let outcome = busy::repeat(timeout, send, was_busy, may_repeat);
         let outcome = outcome.and_then(|done| interpret(done, &data));
         self.path.record_outcome(is_write, &outcome);
         match outcome {
             Ok(completion) if completion.status == Status::GOOD => Ok(completion.transferred),
-            Ok(completion) => Err(Failure::refused(name, &completion)),
+            Ok(completion) => Err(Failure::refused(name, &completion, is_read)),
             Err(error) => Err(Failure::unanswered(name, &error)),
         }
     }

@@ -4,13 +4,14 @@
 //! land: that path must have drained, or the arbiter must have fenced it. Without an arbiter, the
 //! log waits for the path to drain.
 
-use super::failure::Failure;
+use super::failure::{Cause, Failure};
 use super::lock;
 use super::path::{LostWrite, LunPath};
 use crate::arbiter::LogPaths;
 use quorum_protocol::arbitration::PathId;
 use quorum_protocol::arbitration::internal::PathReport;
 use scsi::device::Device;
+use scsi::internal::transient::Tries;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -57,7 +58,11 @@ impl LunPaths {
 
     pub(crate) fn add(&self, id: PathId, name: String, device: Box<dyn Device>) {
         let path = LunPath::new(id, name, device, Arc::clone(&self.arbiter));
-        lock(&self.list).push(Arc::new(path));
+        let mut list = lock(&self.list);
+        list.push(Arc::new(path));
+        if list.len() > 1 {
+            list.iter().for_each(|path| path.record_alternative());
+        }
     }
 
     /// Returns whether an arbiter whose paths have these names could be connected.
@@ -111,7 +116,7 @@ impl LunPaths {
     }
 
     /// Returns a path that may write and has just shown that it works. Waits for the arbiter if
-    /// needed, as long as `check_right` succeeds.
+    /// needed, and for a transition once all paths were tried, as long as `check_right` succeeds.
     pub(super) fn choose_for_writing(
         &self,
         check_right: impl Fn() -> io::Result<()>,
@@ -122,7 +127,9 @@ impl LunPaths {
         self.resolve_lost_write()?;
         let mut untried = self.all();
         let mut reasons = Vec::new();
-        let deadline = Instant::now() + self.timeout * ARBITER_WAIT_TIMEOUTS;
+        let began = Instant::now();
+        let deadline = began + self.timeout * ARBITER_WAIT_TIMEOUTS;
+        let (mut tries, mut in_transition) = (Tries::within(self.timeout), Vec::new());
         while !untried.is_empty() {
             check_right()?;
             let Some(at) = untried.iter().position(|path| self.may_write(path)) else {
@@ -133,6 +140,9 @@ impl LunPaths {
                 continue;
             };
             let path = untried.remove(at);
+            if in_transition.contains(&path.id) {
+                std::thread::sleep(tries.next_pause());
+            }
             match self.check_ready(&path) {
                 Ok(()) => {
                     lock(&self.list).sort_by_key(|other| other.id != path.id);
@@ -143,6 +153,13 @@ impl LunPaths {
                         arbiter.on_write_resolved(lost);
                     }
                     return Ok(path);
+                }
+                Err(failure)
+                    if failure.cause == Cause::Transition
+                        && tries.time_left(began.elapsed()).is_some() =>
+                {
+                    in_transition.push(path.id);
+                    untried.push(path);
                 }
                 Err(failure) => reasons.push(format!("{}: {failure}", path.name)),
             }

@@ -4,6 +4,7 @@ use super::Lun;
 use super::path::LostWrite;
 use crate::test_dir::TestDir;
 use qlog::{Claim, Cluster, Fencing, Format, Lsn, Note, Owner, Storage};
+use quorum_protocol::arbitration::PathId;
 use scsi::device::fault;
 use scsi::device::{Completion, Data, Device, DeviceError, ResetError};
 use scsi::reservation::ResetScope;
@@ -108,10 +109,14 @@ fn an_owner_reads_around_a_medium_error() {
 
 /// Opens an emulated unit with a fault schedule.
 fn lun_with(dir: &TestDir, schedule: &str) -> Lun {
-    let name = format!("emu:{}?nexus=a", dir.path().join("disk").display());
+    Lun::open(unit_with(dir, "a", schedule), TIMEOUT).unwrap()
+}
+
+fn unit_with(dir: &TestDir, nexus: &str, schedule: &str) -> Box<dyn Device> {
+    let name = format!("emu:{}?nexus={nexus}", dir.path().join("disk").display());
     let unit = scsi::emulated::open(&name, TIMEOUT).unwrap();
     let unit = fault::Fault::new(unit, schedule.parse().unwrap(), Box::new(|_| {}));
-    Lun::open(Box::new(unit.unwrap()), TIMEOUT).unwrap()
+    Box::new(unit.unwrap())
 }
 
 #[test]
@@ -132,6 +137,12 @@ fn a_write_is_acknowledged_only_if_it_is_stored_and_repeated_only_if_it_was_not_
             ALL,
         ),
         ("LONG: sense 05/24/00", true, ALL),
+        ("first 3 WRITE: sense 02/04/0a", true, ALL),
+        ("first 3 WRITE: sense 02/04/01", true, ALL),
+        ("at 1 WRITE: sense 02/04/0b", false, 0),
+        ("at 1 WRITE: sense 0b/44/00", false, 0),
+        ("at 1 SYNC: sense 0b/44/00", false, ALL),
+        ("first 3 READ: sense 0b/44/00", true, ALL),
     ] {
         let dir = TestDir::new("lun-writes");
         let (lun, mut bytes) = (lun_with(&dir, schedule), vec![7; ALL]);
@@ -143,6 +154,22 @@ fn a_write_is_acknowledged_only_if_it_is_stored_and_repeated_only_if_it_was_not_
             (is_acknowledged, stored),
             "{schedule}"
         );
+    }
+}
+
+#[test]
+fn a_log_outlasts_a_transition_of_all_paths_and_avoids_one_that_stays_in_it() {
+    const BRIEF: &str = "first 3 opcode 00: sense 02/04/0a; first 3 READ: sense 0b/44/00";
+    const LASTING: &str = "opcode 00: sense 02/04/0a; READ: sense 02/04/0a; WRITE: sense 02/04/0a";
+    for schedules in [[BRIEF, BRIEF], [LASTING, BRIEF]] {
+        let dir = TestDir::new("lun-transition");
+        let lun = lun_with(&dir, schedules[0]);
+        let second = unit_with(&dir, "b", schedules[1]);
+        lun.paths().add(PathId(1), "second".into(), second);
+        let (storage, mut stored) = (lun.unfenced(), [0; 512]);
+        storage.write_all_durable(&[(0, &[7; 512])]).unwrap();
+        storage.read_at(0, &mut stored).unwrap();
+        assert_eq!(stored, [7; 512], "{schedules:?}");
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{SameUnit, Unconfirmed, lock};
 use crate::device::{Companion, Completion, Data, Device, DeviceError, ResetError};
 use crate::disk::Path;
-use crate::internal::busy::is_busy;
+use crate::internal::transient::Transient;
 use crate::reservation::{Answer, Capabilities, Exchange, Reply, ResetScope, Unsent, Verb};
 use crate::reservations::Reservations;
 use crate::wire::ParameterError;
@@ -60,7 +60,9 @@ pub(crate) fn read_names(
         let mut data = vec![0; allocation_length.into()];
         let done = device.execute(&command.cdb(), Data::In(&mut data), bound);
         let done = done.map_err(Unconfirmed::Failed)?;
-        if is_busy(done.status) || done.sense.is_some_and(|sense| sense.attention().is_some()) {
+        if Transient::of_completion(&done, true).is_some()
+            || done.sense.is_some_and(|sense| sense.attention().is_some())
+        {
             return Err(Unconfirmed::Deferred(Completion {
                 transferred: 0,
                 ..done

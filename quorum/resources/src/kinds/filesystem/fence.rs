@@ -354,8 +354,9 @@ impl Fence {
         );
         guesses.dedup();
         let (mut failed, mut skipped) = (Vec::new(), Vec::new());
+        let is_only_path = opened.disk.paths.len() == 1;
         for path in &mut opened.disk.paths {
-            let answer = self.register_path(path, &guesses, aptpl);
+            let answer = self.register_path(path, is_only_path, &guesses, aptpl);
             if !matches!(answer, Answer::Done(_)) {
                 failed.push(format!("{}: {}", path.name, describe_answer(&answer)));
                 let name = path.name.clone();
@@ -375,7 +376,13 @@ impl Fence {
         Ok(skipped)
     }
 
-    fn register_path(&self, path: &mut Path, guesses: &[Option<Key>], aptpl: bool) -> Answer {
+    fn register_path(
+        &self,
+        path: &mut Path,
+        is_only_path: bool,
+        guesses: &[Option<Key>],
+        aptpl: bool,
+    ) -> Answer {
         let mut answer = Answer::Conflict { holder: None };
         for existing in guesses {
             let verb = Verb::Register {
@@ -391,8 +398,8 @@ impl Fence {
                     let why = "this node has no lease for the group".to_owned();
                     return Answer::NotSent(Unsent::NotPermitted(why));
                 }
-                answer = busy::perform(&mut path.reservations, &verb, self.timeout, &*self.permit)
-                    .answer;
+                let (path, permit) = (&mut path.reservations, &*self.permit);
+                answer = busy::perform(path, &verb, self.timeout, is_only_path, permit).answer;
                 if !matches!(answer, Answer::Attention(_)) {
                     break;
                 }

@@ -70,7 +70,14 @@ impl OpenDisk {
     pub(super) fn send(&mut self, verb: &Verb) -> Answer {
         let count = self.disk.paths.len();
         let path = &mut self.disk.paths[self.current_path % count];
-        let answer = busy::perform(&mut path.reservations, verb, self.timeout, || true).answer;
+        let answer = busy::perform(
+            &mut path.reservations,
+            verb,
+            self.timeout,
+            count == 1,
+            || true,
+        )
+        .answer;
         if !matches!(answer, Answer::Done(_) | Answer::Attention(_)) {
             self.current_path += 1;
         }
@@ -86,13 +93,9 @@ impl OpenDisk {
 
     /// Tries a query on each path until one responds.
     fn query(&mut self, verb: &Verb) -> Result<Reply, Trouble> {
-        let mut answer = self.send(verb);
-        for _ in 1..self.disk.paths.len() {
-            if matches!(answer, Answer::Done(_)) {
-                break;
-            }
-            answer = self.send(verb);
-        }
+        let (paths, timeout) = (self.disk.paths.len(), self.timeout);
+        let is_done = |answer: &Answer| matches!(answer, Answer::Done(_));
+        let answer = busy::on_any_path(paths, verb, timeout, || self.send(verb), is_done);
         let name = &self.disk.name;
         if let Answer::Done(reply) = answer {
             return Ok(reply);

@@ -79,17 +79,19 @@ impl QuorumDisk {
             .registrations
             .iter()
             .filter(|entry| Some(entry.key) == holder);
-        let may_hold = |path: &mut Nexus| {
+        let mut indices = 0..paths.len();
+        let may_hold = |index: usize| {
             // If the transport does not report the nexus, assume that it is ours, as the cluster
             // does.
             let is_listed = holding.clone().any(|entry| {
-                let both = path.nexus.as_ref().zip(entry.nexus.as_ref());
+                let both = paths[index].nexus.as_ref().zip(entry.nexus.as_ref());
                 both.is_none_or(|(own, theirs)| may_be_same_port(own, theirs))
             });
             is_listed
-                && match_session(path, state, self.timeout, &mut Vec::new()) != SessionMatch::Stale
+                && match_session(paths, index, state, self.timeout, &mut Vec::new())
+                    != SessionMatch::Stale
         };
-        if paths.iter_mut().any(may_hold) {
+        if indices.any(may_hold) {
             return Ok(());
         }
         Err(Trouble(format!(

@@ -127,7 +127,7 @@ impl Fence {
         // Read first, so that no REGISTER is queued on a dead path and takes effect later.
         match read_state(std::slice::from_mut(path), self.timeout.min(PATH_TIMEOUT)) {
             Ok(state) if state.is_held_by(key) => {
-                self.register_path(path, &[Some(key), None], aptpl)
+                self.register_path(path, false, &[Some(key), None], aptpl)
             }
             Ok(state) => Answer::Conflict {
                 holder: state.reservation,

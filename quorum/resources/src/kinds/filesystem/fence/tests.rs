@@ -228,12 +228,12 @@ fn a_new_session_that_looks_like_the_old_one_is_asked_and_registered() {
         fence.permit = std::sync::Arc::new(move || has_lease);
         let found = fence.keep_open(&mut opened, Upkeep::Everything).unwrap();
         assert_eq!(found.unregistered.is_empty(), has_lease);
-        let (state, path) = (opened.state().unwrap(), &mut opened.disk.paths[0]);
+        let (state, paths) = (opened.state().unwrap(), &mut opened.disk.paths);
         assert_eq!(
-            match_session(path, &state, TIMEOUT, &mut Vec::new()),
+            match_session(paths, 0, &state, TIMEOUT, &mut Vec::new()),
             expected
         );
-        assert_eq!(is_shut_out(path, &state, TIMEOUT), !has_lease);
+        assert_eq!(is_shut_out(paths, 0, &state, TIMEOUT), !has_lease);
     }
     let conflict = |nexus| quorum_arbiter::internal::conflict::describe(&script.name(nexus));
     assert!(conflict("b").unwrap().contains("reservation conflict"));
