@@ -272,6 +272,26 @@ fn dropped_campaign_withdraws_even_if_it_has_won() {
 }
 
 #[test]
+fn dropped_leader_that_found_the_disk_reserved_leaves_it_so() {
+    let disk = Disk::new().unwrap();
+    ok(ok(node(&disk, 1).campaign()).resign());
+    let (sender, events) = channel();
+    let second = disk
+        .election(2)
+        .on_event(move |event| drop(sender.send(event.to_string())));
+    drop(ok(second.open::<Count>().unwrap().campaign()));
+    while !events
+        .recv_timeout(TIMEOUT)
+        .unwrap()
+        .contains("stays reserved")
+    {}
+    let mut opened = scsi::disk::open(&disk.name(), &Default::default()).unwrap();
+    let state = scsi::internal::read_state(&mut opened.paths, TIMEOUT).unwrap();
+    assert!(state.reservation.is_some());
+    assert_eq!(ok(add(&ok(node(&disk, 3).campaign()))), 1);
+}
+
+#[test]
 fn leader_that_is_not_fed_or_whose_state_panics_loses_the_lead() {
     let disks = [Disk::new().unwrap(), Disk::new().unwrap()];
     let watched = disks[0]
@@ -499,5 +519,6 @@ fn hung_replay_fails_and_gives_the_disk_up() {
     let election = watched.open::<Hanging<false>>().unwrap();
     assert_eq!(failure(election.campaign()), ErrorKind::Host);
     let mut shared = scsi::SharedDisk::open(&disk.name(), &scsi::Access::new()).unwrap();
-    assert_eq!(shared.state().unwrap().reservation, None);
+    assert!(shared.state().unwrap().reservation.is_some());
+    assert_eq!(ok(add(&ok(node(&disk, 3).campaign()))), 2);
 }

@@ -71,7 +71,7 @@ fn stop_sends_sigterm_and_keeps_the_command_status() {
 }
 
 #[test]
-fn stop_while_settling_skips_the_command_and_releases_the_disk() {
+fn stop_while_settling_skips_the_command_and_leaves_the_disk_reserved() {
     retry_if_late(|| {
         let world = World::new();
         // The signal has to arrive within the settle time, which is long in this profile.
@@ -88,7 +88,7 @@ fn stop_while_settling_skips_the_command_and_releases_the_disk() {
         let (code, printed) = second.wait_for_exit();
         assert_eq!(code, Some(24), "{printed}");
         assert!(printed.contains("it never ran"), "{printed}");
-        assert_eq!(world.registrations(), 0);
+        assert_eq!(world.registrations(), 1);
     });
 }
 

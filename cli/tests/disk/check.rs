@@ -299,7 +299,7 @@ fn destructive_check_refuses_a_disk_in_use() {
     let world = World::after_commands(&["disk pr register emu:q?nexus=theirs --key 0xf0"]);
     assert_snapshot!(world.run("disk check emu:q?nexus=a --destructive"), @r"
     error: refusing to test emu:q?nexus=a, which is in use (registered: 0xf0; reservation: none)
-      next: qctl disk show 'emu:q?nexus=a'   (shows who uses it); remove keys left by a killed check with `qctl disk check 'emu:q?nexus=a' --cleanup`
+      next: qctl disk show 'emu:q?nexus=a'   (shows who uses it, and how to free it after qctl); remove keys left by a killed check with `qctl disk check 'emu:q?nexus=a' --cleanup`
     [113]
     ");
     let world = World::after_commands(&["disk scsi2 reserve emu:q?nexus=theirs"]);

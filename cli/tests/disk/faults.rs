@@ -140,13 +140,16 @@ fn sense_becomes_the_exit_code_of_its_kind() {
         ("05/20/00", 9),
         ("05/24/00", 5),
         ("06/2a/05", 6),
-        ("0b/00/00", 11),
         ("0e/1d/00", 14),
     ] {
         let output = run_with_faults(&world, &format!("PR-RESERVE: sense {sense}"), line);
         assert_eq!((sense, output.status.code()), (sense, Some(code)));
         assert_eq!(error(&output)["outcome"], "none");
     }
+    // An aborted change may have been executed in part.
+    let aborted = run_with_faults(&world, "PR-RESERVE: sense 0b/00/00", line);
+    assert_eq!(aborted.status.code(), Some(112));
+    assert_eq!(error(&aborted)["outcome"], "unknown");
     assert_eq!(world.code("disk pr holder emu:q?nexus=a"), 36);
 }
 

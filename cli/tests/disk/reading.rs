@@ -83,6 +83,9 @@ fn show_explains_who_is_registered_who_holds_and_what_a_preempt_would_do() {
     registered  2 nexuses
       0xa                 iqn.2026-01.invalid.emulated:a,i,0x800000000001>1  this host, emu:q?nexus=a
       0xa700010203000007  iqn.2026-01.invalid.emulated:b,i,0x800000000001>1  holder  looks like qctl, node 3 of cluster 000102, serial 7
+    holder      node 3, which may have stopped: qctl leaves a disk reserved, because a host that lost it earlier may still have queued writes. The next node takes the disk as usual
+    to free it  make sure that no host holds the disk or waits for it (`qctl disk held` on each), and that every host that has lost it is off, has rebooted, or has contended for it since; then run
+                qctl disk pr clear 'emu:q?nexus=a' --unregistered --yes
     effect of PREEMPT AND ABORT on 0xa700010203000007
       0xa700010203000007 at iqn.2026-01.invalid.emulated:b,i,0x800000000001>1 loses its registration, and its queued commands are aborted
       0xa700010203000007 loses its Write Exclusive, Registrants Only reservation
@@ -221,6 +224,14 @@ fn show_prints_json() {
           }
         ],
         "spc2": "admitted"
+      },
+      "freeing": {
+        "node": 3,
+        "checks": [
+          "no host holds the disk or waits for it (`qctl disk held` on each)",
+          "every host that has lost it is off, has rebooted, or has contended for it since"
+        ],
+        "command": "qctl disk pr clear 'emu:q?nexus=b' --yes"
       },
       "content": {
         "found": [],

@@ -4,7 +4,7 @@
 use super::world::{Disk, Kind, RunningProcess, until};
 use crate::lateness::retry_if_late;
 use nix::sys::signal::Signal;
-use std::io;
+use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -18,6 +18,8 @@ const ROUNDS: usize = 8;
 struct Proxy {
     address: SocketAddr,
     cut: Arc<AtomicBool>,
+    /// Whether data is held back, as on a path that has gone silent.
+    silent: Arc<AtomicBool>,
     streams: Arc<Mutex<Vec<TcpStream>>>,
 }
 
@@ -31,6 +33,8 @@ impl Proxy {
         let cut = Arc::new(AtomicBool::new(false));
         let streams = Arc::new(Mutex::new(Vec::new()));
         let (is_cut, kept) = (Arc::clone(&cut), Arc::clone(&streams));
+        let silent = Arc::new(AtomicBool::new(false));
+        let is_silent = Arc::clone(&silent);
         std::thread::spawn(move || {
             for near in listener.incoming().map_while(Result::ok) {
                 if is_cut.load(Ordering::SeqCst) {
@@ -41,13 +45,18 @@ impl Proxy {
                     stream.set_nodelay(true).unwrap();
                     kept.lock().unwrap().push(stream.try_clone().unwrap());
                 }
-                forward(near.try_clone().unwrap(), far.try_clone().unwrap());
-                forward(far, near);
+                forward(
+                    near.try_clone().unwrap(),
+                    far.try_clone().unwrap(),
+                    &is_silent,
+                );
+                forward(far, near, &is_silent);
             }
         });
         Self {
             address,
             cut,
+            silent,
             streams,
         }
     }
@@ -66,9 +75,18 @@ impl Proxy {
     }
 }
 
-fn forward(mut from: TcpStream, mut to: TcpStream) {
+fn forward(mut from: TcpStream, mut to: TcpStream, is_silent: &Arc<AtomicBool>) {
+    let is_silent = Arc::clone(is_silent);
     std::thread::spawn(move || {
-        let _until_either_end_closes = io::copy(&mut from, &mut to);
+        let mut buffer = [0; 8192];
+        while let Ok(length @ 1..) = from.read(&mut buffer) {
+            until("the path to return", || {
+                (!is_silent.load(Ordering::SeqCst)).then_some(())
+            });
+            if to.write_all(&buffer[..length]).is_err() {
+                break;
+            }
+        }
         let _already_gone = to.shutdown(Shutdown::Both);
     });
 }
@@ -158,6 +176,32 @@ fn an_owner_survives_the_death_of_its_first_portal() {
 #[test]
 fn an_owner_survives_the_death_of_its_second_portal() {
     an_owner_of_two_portals_survives_the_death_of_one(Kind::Ours, 1);
+}
+
+#[test]
+fn freezing_is_reported_as_off_until_a_silent_path_has_returned() {
+    retry_if_late(|| {
+        let mut disk = Disk::serve_with_qctl(&[]);
+        let mut first = disk.arbitrate(1, "pr", &["--profile=default"]);
+        first.until("owner");
+        let proxy = add_proxy(&mut disk);
+        let mut command = disk
+            .hosts
+            .qctl(2, &["arbitrate", "--node=2", "--wait", "--freeze-for=90s"]);
+        command.args([&disk.url, "--", "sleep", "600"]);
+        let mut second = RunningProcess::spawn(command);
+        second.until("lost");
+        proxy.silent.store(true, Ordering::SeqCst);
+        drop(first);
+        let is_shown = || {
+            disk.hosts.run(2, &["disk", "held"]).1["disks"][0]["freeze_protection_off"].is_string()
+        };
+        assert_eq!(second.until("freeze-protection")["active"], false);
+        until("a warning", || is_shown().then_some(()));
+        proxy.silent.store(false, Ordering::SeqCst);
+        assert_eq!(second.until("freeze-protection")["active"], true);
+        until("the warning to go", || (!is_shown()).then_some(()));
+    });
 }
 
 /// Returns the address of the disk's portal.

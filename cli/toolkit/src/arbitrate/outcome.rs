@@ -190,7 +190,14 @@ impl FinalState<'_> {
                 message,
                 "`qctl disk list` shows the available paths",
             ),
-            Refused::CannotRegister(_) => Failure::new(Exit::IllegalRequest, message, hint),
+            Refused::CannotRegister(_) => Failure::new(
+                Exit::IllegalRequest,
+                message,
+                format!(
+                    "{hint}; if this host has left it reserved under another --node, let another \
+                     host take the disk first, or free it"
+                ),
+            ),
         }
     }
 

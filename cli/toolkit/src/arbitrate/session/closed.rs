@@ -6,7 +6,7 @@ use crate::arbitrate::event_text;
 use crate::arbitrate::record::What;
 use crate::common::words::quoted;
 use quorum_arbiter::arbiter::internal::has_kept_disk_closed;
-use quorum_protocol::arbitration::{Mode, Stopped};
+use quorum_protocol::arbitration::{KeyParts, Mode, Stopped};
 
 /// Returns the warning for a file system whose disk may open to the writes of a lost node.
 pub(super) fn warning_for_mount(args: &Args, mode: Mode) -> Option<String> {
@@ -46,6 +46,17 @@ impl Session<'_> {
         }
     }
 
+    /// Returns whether this node has withdrawn while a key with its own number held the disk. After
+    /// a reboot it first tests whether that key is a twin's, and leaves it in place meanwhile.
+    fn has_withdrawn_as_holder(&self, why: &Stopped) -> bool {
+        let holder = self
+            .history
+            .holder
+            .and_then(|held| KeyParts::decode(held.key?));
+        matches!(why, Stopped::Withdrawn)
+            && holder.is_some_and(|key| key.cluster == self.cluster && key.node.0 == self.node)
+    }
+
     /// Builds the event for the arbiter's stop, and reports a remaining reservation to systemd.
     pub(super) fn stop_event(&self, why: &Stopped) -> What {
         let mut event = event_text::stop_event(&self.as_requested(why), self.cluster);
@@ -54,11 +65,11 @@ impl Session<'_> {
             kept_reserved,
             ..
         } = &mut event
-            && has_kept_disk_closed(&self.arbiter)
+            && (has_kept_disk_closed(&self.arbiter) || self.has_withdrawn_as_holder(why))
         {
             self.manager.set_status("stopped; the disk stays reserved");
             *kept_reserved = true;
-            if matches!(why, Stopped::Released { .. }) {
+            if matches!(why, Stopped::Released { .. } | Stopped::Withdrawn) {
                 *words = format!(
                     "the disk stays reserved, because an earlier owner may still have queued \
                      writes; the next node takes it as usual, and `qctl disk show {}` explains how \
