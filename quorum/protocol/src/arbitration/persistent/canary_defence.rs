@@ -1,6 +1,6 @@
 //! Puts an owner's key back where a [twin](super::twins) has swapped it for a canary.
 //!
-//! The disk does not reliably say which path has the canary, so each path that reads it tries. A
+//! The disk does not reliably say which path has the canary, so each path tries. A
 //! canary that no path can replace is left to the round, like any other key.
 
 use super::super::keys::is_canary;
@@ -65,10 +65,16 @@ impl Persistent {
             let registration = canary.clone();
             self.dispatch.emit(Event::Contested { registration });
         }
-        if defence.tried_at.insert(path, state.generation) == Some(state.generation) {
-            let mut paths = self.paths.usable().into_iter();
-            return paths.any(|other| self.dispatch.is_busy(other));
-        }
+        // A round does not read on every path, so one that has tried passes the turn on.
+        let (usable, generation) = (self.paths.usable(), state.generation);
+        let is_untried = |one: &PathId| {
+            defence.tried_at.get(one) != Some(&generation) && !self.dispatch.is_busy(*one)
+        };
+        let mut candidates = [path].into_iter().chain(usable.iter().copied());
+        let Some(path) = candidates.find(is_untried) else {
+            return usable.iter().any(|other| self.dispatch.is_busy(*other));
+        };
+        defence.tried_at.insert(path, generation);
         let verb = Verb::Register {
             existing: Some(canary.key),
             new: self.key,

@@ -333,6 +333,11 @@ impl Persistent {
             return;
         }
         if !state.has_key(key) && self.dispatch.is_enabled(Guard::OwnKeySurvived) {
+            // A twin may have defended the disk even before this node has noted it.
+            let is_twin = held
+                .and_then(|held| held.key)
+                .is_some_and(|key| self.may_be_twins(key));
+            let noted = if noting && is_twin { held } else { noted };
             self.on_challenger_key_removed(noted, held, registered_at);
         } else if noting {
             self.note_holder(held);

@@ -40,6 +40,10 @@ pub(super) struct Pauses {
     responded_at: Option<Instant>,
     /// The paths that have failed a command since then.
     failed: BTreeSet<PathId>,
+    /// The paths whose last command had a response.
+    working: BTreeSet<PathId>,
+    /// How many of those have failed since any path last responded.
+    newly_failed: u32,
     /// The end of the first pause since a holder last defended the disk.
     resumed_at: Option<Instant>,
 }
@@ -65,7 +69,7 @@ impl Persistent {
     }
 
     /// Records what a response shows about pauses.
-    pub(super) fn observe_for_pauses(&mut self, path: PathId, answer: &Answer) {
+    pub(super) fn observe_for_pauses(&mut self, path: PathId, sent_at: Instant, answer: &Answer) {
         let (now, times) = (self.dispatch.now, &self.dispatch.config.times);
         let defers_once = self.stands(Guard::DefersOnce);
         let Some(pauses) = &mut self.pauses else {
@@ -73,10 +77,16 @@ impl Persistent {
         };
         if failure_text(answer).is_some() {
             pauses.failed.insert(path);
+            pauses.newly_failed += u32::from(pauses.working.remove(&path));
             return;
         }
-        // If a path responds at its first attempt, only other paths were at fault.
-        let has_failed = std::mem::take(&mut pauses.failed).contains(&path);
+        pauses.working.insert(path);
+        // If a path responds at its first attempt, only other paths were at fault. But a challenger
+        // tries its paths in turn, so the pause may have ended before it came to this one, or while
+        // this command waited. One path that fails, or old failures, are no sign of that.
+        let has_waited = now.saturating_since(sent_at) >= times.command_bound / 2;
+        let signs = std::mem::take(&mut pauses.newly_failed) + u32::from(has_waited);
+        let has_failed = std::mem::take(&mut pauses.failed).contains(&path) || signs >= 2;
         let since = pauses.responded_at.replace(now);
         let has_paused = has_failed && since.is_none_or(|at| now >= at + times.defend_interval);
         if has_paused && (pauses.resumed_at.is_none() || !defers_once) {

@@ -51,6 +51,8 @@ pub(super) struct Registering {
     pub(super) sent: Vec<Key>,
     /// Number of times that the disk rejected every candidate for the nexus's current key.
     exhausted: u32,
+    /// The keys that this incarnation had sent when that last happened.
+    sent_before_exhaustion: Vec<Key>,
     /// Whether the pass is waiting for new serials.
     needs_serials: bool,
     /// The paths tested in this pass for sharing another path's registration.
@@ -77,6 +79,7 @@ impl Persistent {
             held,
             sent: Vec::new(),
             exhausted: 0,
+            sent_before_exhaustion: Vec::new(),
             needs_serials: false,
             tested_for_sharing: Vec::new(),
         });
@@ -160,17 +163,15 @@ impl Persistent {
 
     /// Returns this incarnation's registered keys, once every guess has been refused. A late
     /// REGISTER may have given a nexus one of them after a conflict had ruled it out.
+    ///
+    /// Later keys are left out. Each pass would otherwise bring a new guess, and a challenger whose
+    /// key keeps changing prevents every clean round of a live owner.
     fn keys_of_late_registers(&self) -> Vec<Key> {
         let (Phase::Registering(registering), Some(seen)) = (&self.phase, &self.seen) else {
             return Vec::new();
         };
-        if registering.exhausted == 0 {
-            return Vec::new();
-        }
-        let mut keys = self.paths.own_keys();
-        keys.extend(&registering.sent);
-        keys.retain(|key| seen.has_key(*key));
-        keys
+        let keys = registering.sent_before_exhaustion.iter().copied();
+        keys.filter(|key| seen.has_key(*key)).collect()
     }
 
     fn register_next_path(&mut self) {
@@ -302,6 +303,8 @@ impl Persistent {
             return;
         };
         registering.exhausted += 1;
+        registering.sent_before_exhaustion = self.paths.own_keys();
+        registering.sent_before_exhaustion.extend(&registering.sent);
         if registering.exhausted >= REFUSED_GUESS_PASSES_MAX {
             self.refuse(Refused::CannotRegister(
                 "the nexus is registered with an unknown key; another machine may have the same \

@@ -30,7 +30,7 @@ impl Persistent {
         }
         self.report_failure(sent.path, &sent.verb, &exchange.answer);
         self.observe_key(sent.path, &sent.verb, &exchange.answer);
-        self.observe_for_pauses(sent.path, &exchange.answer);
+        self.observe_for_pauses(sent.path, sent_at, &exchange.answer);
         if let Phase::Owning(_) = &self.phase {
             if !self.defend_against_twin(sent.path, &sent.verb, &exchange.answer) {
                 self.on_round_response(id, sent.path, &sent.verb, sent_at, exchange.answer);

@@ -116,6 +116,13 @@ impl Persistent {
         (self.owner_of(key) == KeyOwner::OwnNode).then_some(key)
     }
 
+    /// Returns whether `key` has this node's number, and is not known to be from this host.
+    pub(super) fn may_be_twins(&self, key: Key) -> bool {
+        self.owner_of(key) == KeyOwner::OwnNode
+            && !self.paths.own_keys().contains(&key)
+            && !self.twins.vouches_for(key)
+    }
+
     /// Returns whether, by the last state, this arbiter or a dead predecessor holds the disk.
     pub(super) fn inherits_reservation(&self) -> bool {
         self.own_holder()
@@ -171,13 +178,8 @@ impl Persistent {
     /// Lets a twin finish its challenge, because both would otherwise keep replacing each other's
     /// keys. A key from before this node's first REGISTER is more likely a dead one.
     fn defer_to_challenging_twin(&mut self, state: &PersistentState) -> bool {
-        let own = self.paths.own_keys();
         let keys = state.registrations.iter().map(|one| one.key);
-        let unknown = keys.filter(|key| {
-            self.owner_of(*key) == KeyOwner::OwnNode
-                && !own.contains(key)
-                && !self.twins.vouches_for(*key)
-        });
+        let unknown = keys.filter(|key| self.may_be_twins(*key));
         let rival = unknown.max().filter(|_| self.key.is_some());
         let defers = rival.is_some_and(|key| self.defers_once_for(key));
         if defers {
