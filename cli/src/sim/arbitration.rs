@@ -4,7 +4,9 @@
 use super::report::{PropertyViolation, SimulationResults};
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::{Context, Run, clock};
+use quorum_core::arbitration::internal::{InternalGuard, InternalGuards};
 use quorum_core::arbitration::{Guards, Mode};
+use quorum_sim::arbitration::internal::{FurtherCounts, set_guards};
 use quorum_sim::plan::{FixedParameters, NODES_MAX};
 use quorum_sim::run::Campaign;
 use quorum_sim::transitions;
@@ -30,6 +32,8 @@ Examples:
   qctl sim arbitration --seed 7 --runs 1
       replay one world, and print its timeline if a property is violated
   qctl sim arbitration --mode scsi2 --behaviour lio --nodes 5
+  qctl sim arbitration --without DiskStaysClosed --runs 2000
+      switch one rule off, and see the checkers find what it prevents
   qctl sim arbitration --long
       ten million simulated seconds, a million changes of owner and ten million
       faults; also fails if a transition was taken fewer than 100 times
@@ -56,6 +60,19 @@ pub(crate) struct Args {
     /// Run until the totals of the long run are reached
     #[arg(long)]
     long: bool,
+    /// Switch this guard off, to see which fault it prevents
+    #[arg(long, value_name = "GUARD", value_parser = parse_guard)]
+    without: Option<InternalGuard>,
+}
+
+fn parse_guard(name: &str) -> Result<InternalGuard, String> {
+    let all = InternalGuard::ALL.iter().copied();
+    all.clone()
+        .find(|guard| guard.name() == name)
+        .ok_or_else(|| {
+            let names: Vec<_> = all.map(InternalGuard::name).collect();
+            format!("valid guards: {}", names.join(", "))
+        })
 }
 
 fn parse_behaviour(name: &str) -> Result<Behaviour, String> {
@@ -81,6 +98,9 @@ impl Run for Args {
         let began = clock::since_boot();
         let mut last_progress = began;
         let mut campaign = Campaign::new(seed, asked, true);
+        if let Some(guard) = self.without {
+            set_guards(&mut campaign, InternalGuards::all_but(guard));
+        }
         let mut failed = None;
         while failed.is_none() && !self.is_done(&campaign) {
             failed = campaign.next_run().err().map(PropertyViolation::of);
@@ -102,6 +122,7 @@ impl Run for Args {
             nodes: self.nodes,
             behaviour: self.behaviour,
             mode: self.mode,
+            without: self.without.map(InternalGuard::name),
             runs: campaign.runs(),
             counts: campaign.counts.clone(),
             took: clock::since_boot().saturating_sub(began),
@@ -149,6 +170,13 @@ impl Args {
                         "{mode}: the transition {from} -> {to} occurred {count} times, but is not in the table of expected transitions"
                     ));
                 }
+            }
+        }
+        // Only SAN worlds take most of these, and a hostile disk has none.
+        let further = FurtherCounts::of(&campaign.counts);
+        for (name, count) in further.turns.iter().filter(|_| further.san.worlds > 0) {
+            if *count < LONG_RUN_TRANSITIONS_MIN {
+                rare.push(format!("{name}: taken {count} times"));
             }
         }
         rare

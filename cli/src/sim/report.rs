@@ -7,6 +7,7 @@ use qctl_toolkit::common::output::{
 use qctl_toolkit::common::schema::ModeName;
 use qctl_toolkit::common::table::{Column, Table};
 use quorum_core::arbitration::Mode;
+use quorum_sim::arbitration::internal::{FurtherCounts, Limits};
 use quorum_sim::counts::Counts;
 use quorum_sim::run::Outcome;
 use schemars::JsonSchema;
@@ -43,6 +44,8 @@ pub(super) struct SimulationResults {
     pub(super) nodes: u8,
     pub(super) behaviour: Option<Behaviour>,
     pub(super) mode: Option<Mode>,
+    /// The guard that was switched off.
+    pub(super) without: Option<&'static str>,
     pub(super) runs: u64,
     pub(super) counts: Counts,
     /// Elapsed real time.
@@ -143,6 +146,38 @@ pub(crate) struct Document<'a> {
     /// How many times the checkers allowed each known exception to a property. The names of the
     /// exceptions may change.
     excuses: BTreeMap<&'static str, u64>,
+    /// The guard that `--without` has switched off.
+    without: Option<&'static str>,
+    /// The worlds with the faults of a real SAN.
+    san_worlds: Worlds,
+    /// The other worlds, which go beyond the documented limits on purpose.
+    storm_worlds: Worlds,
+    /// Number of faults of each kind that only SAN worlds have. They count in `faults_total`.
+    san_faults: BTreeMap<&'static str, u64>,
+    /// Number of pauses of the disk that the service was promised to survive, and did.
+    pauses_survived: u64,
+    /// How often each transition within a stage was taken. The names may change.
+    inner_transitions: Tally,
+}
+
+/// The worlds of one kind.
+#[derive(Serialize, JsonSchema)]
+struct Worlds {
+    played: u64,
+    /// Number of worlds that a documented limit has excused.
+    excused: u64,
+    /// Number of worlds in which each limit was met. The names may change.
+    limits: BTreeMap<&'static str, u64>,
+}
+
+impl From<Limits> for Worlds {
+    fn from(limits: Limits) -> Self {
+        Self {
+            played: limits.worlds,
+            excused: limits.excused,
+            limits: limits.by_name,
+        }
+    }
 }
 
 /// Counts by name, in the simulator's order.
@@ -194,6 +229,7 @@ impl Report for SimulationResults {
             }
         }
         let (faults, guards) = (counts.faults(), counts.guards());
+        let further = FurtherCounts::of(counts);
         let document = Document {
             seed: self.seed.to_string(),
             nodes: self.nodes,
@@ -247,6 +283,12 @@ impl Report for SimulationResults {
                 timeline: &failed.timeline,
             }),
             excuses: counts.excuses(),
+            without: self.without,
+            san_worlds: further.san.into(),
+            storm_worlds: further.storms.into(),
+            san_faults: further.san_faults,
+            pauses_survived: further.pauses_survived,
+            inner_transitions: Tally(further.turns),
         };
         json!(document)
     }
@@ -278,12 +320,14 @@ impl Report for SimulationResults {
         }
         writeln!(
             page,
-            "to reproduce: qctl sim arbitration --seed {} --runs 1{}{} --nodes {}",
+            "to reproduce: qctl sim arbitration --seed {} --runs 1{}{}{} --nodes {}",
             failed.seed,
             self.mode
                 .map_or_else(String::new, |mode| format!(" --mode {}", mode.name())),
             self.behaviour
                 .map_or_else(String::new, |behaviour| format!(" --behaviour {behaviour}")),
+            self.without
+                .map_or_else(String::new, |guard| format!(" --without {guard}")),
             self.nodes
         )
     }
@@ -329,8 +373,9 @@ impl SimulationResults {
         )?;
         writeln!(
             page,
-            "{} host stalls reported to owners; {} worlds recovered, the slowest in {} ms; \
+            "{} promised pauses survived; {} host stalls reported to owners; {} worlds recovered, the slowest in {} ms; \
              smallest margin to the predicted bound: {}.{} %\n",
+            FurtherCounts::of(counts).pauses_survived,
             counts.stalls,
             counts.healed,
             to_millis(counts.healed_longest),
@@ -341,21 +386,17 @@ impl SimulationResults {
 
     fn write_tables(&self, page: &mut dyn Write) -> io::Result<()> {
         let counts = &self.counts;
-        writeln!(page, "{HEADING_STYLE}faults{HEADING_STYLE:#}")?;
-        let mut table = Table::indented(2, &[Column::left(24).gap(1), Column::right(12)]);
-        for (kind, count) in counts.faults() {
-            table.row(&[&kind.name(), &count]);
+        let further = FurtherCounts::of(counts);
+        let faults = counts.faults().into_iter();
+        let faults = faults.map(|(kind, count)| (kind.name(), count));
+        write_tally(page, "faults", faults.chain(further.san_faults))?;
+        write_tally(page, "exceptions allowed by the checkers", counts.excuses())?;
+        for (kind, limits) in [("SAN worlds", further.san), ("storms", further.storms)] {
+            let (worlds, excused) = (limits.worlds, limits.excused);
+            let heading = format!("{worlds} {kind}, of which a documented limit excuses {excused}");
+            write_tally(page, &heading, limits.by_name)?;
         }
-        table.write(page)?;
-        writeln!(
-            page,
-            "{HEADING_STYLE}exceptions allowed by the checkers{HEADING_STYLE:#}"
-        )?;
-        let mut table = Table::indented(2, &[Column::left(44).gap(1), Column::right(12)]);
-        for (what, count) in counts.excuses() {
-            table.row(&[&what, &count]);
-        }
-        table.write(page)?;
+        write_tally(page, "transitions within a stage", further.turns)?;
         for mode in [Mode::Persistent, Mode::Spc2] {
             let taken = counts.transitions(mode);
             if taken.is_empty() {
@@ -386,4 +427,17 @@ impl SimulationResults {
         table.write(page)?;
         writeln!(page)
     }
+}
+
+fn write_tally(
+    page: &mut dyn Write,
+    heading: &str,
+    rows: impl IntoIterator<Item = (&'static str, u64)>,
+) -> io::Result<()> {
+    writeln!(page, "{HEADING_STYLE}{heading}{HEADING_STYLE:#}")?;
+    let mut table = Table::indented(2, &[Column::left(48).gap(1), Column::right(12)]);
+    for (name, count) in rows {
+        table.row(&[&name, &count]);
+    }
+    table.write(page)
 }

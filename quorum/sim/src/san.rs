@@ -89,23 +89,45 @@ impl SanFault {
         let breakage = rng.pick(&[B::Down, B::Silent, B::Silent, B::Stuck, B::Transition]);
         let symptom = rng.pick(&[S::Hang, S::Busy, S::NotReady, S::Aborted]);
         let visitor = rng.pick(&[V::Twin, V::TwinOnSameNexus, V::Neighbour]);
-        // Short spans are ridden out, and long ones outlast a takeover and what follows it.
-        let wait = times.challenge_wait;
-        let longest = rng.pick(&[times.self_stop, wait * 4, wait * 16]);
-        let span = rng.up_to(longest);
+        // Spans are short, just short enough to be ridden out, or outlast one or several takeovers.
+        let (wait, survived) = (
+            times.challenge_wait,
+            times.self_stop - times.defend_interval,
+        );
+        let (shortest, longest) = rng.pick(&[
+            (Duration::ZERO, wait),
+            (survived * 2 / 3, survived),
+            (survived * 2 / 3, survived),
+            (wait, wait * 4),
+            (wait * 4, wait * 12),
+        ]);
+        let span = shortest + rng.up_to(longest - shortest);
         match rng.below(100) {
-            0..=13 => Self::Path(path, breakage, span),
-            14..=23 => Self::Fabric(path, breakage, span),
-            24..=37 => Self::Cut(breakage, span),
-            38..=62 => Self::Pause(symptom, span),
-            63..=67 => Self::SlowChanges {
+            0..=9 => Self::Path(path, breakage, span),
+            10..=21 => Self::Fabric(path, breakage, span),
+            22..=35 => Self::Cut(breakage, span),
+            36..=67 => Self::Pause(symptom, span),
+            68..=71 => Self::SlowChanges {
                 latency: rng.up_to(times.command_bound * 3 / 2),
                 span,
             },
-            68..=82 => Self::Stop,
-            83..=90 => Self::Kill,
-            91..=95 => Self::Reboot,
+            72..=85 => Self::Stop,
+            86..=91 => Self::Kill,
+            92..=95 => Self::Reboot,
             _ => Self::Visitor(visitor, span),
+        }
+    }
+
+    /// Changes how long the fault lasts, if it is one that lasts.
+    pub(crate) const fn set_span(&mut self, new: Duration) {
+        match self {
+            Self::Path(_, _, span)
+            | Self::Fabric(_, _, span)
+            | Self::Cut(_, span)
+            | Self::Pause(_, span)
+            | Self::SlowChanges { span, .. }
+            | Self::Visitor(_, span) => *span = new,
+            Self::Stop | Self::Kill | Self::Reboot => {}
         }
     }
 

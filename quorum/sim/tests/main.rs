@@ -9,7 +9,6 @@ mod giving_way;
 mod log_damage_model;
 mod lost_write_model;
 mod old_writes;
-mod pauses;
 mod power;
 mod random;
 mod scripts;

@@ -3,6 +3,7 @@
 //! A failure prints its seed. Reproduce it with `qctl sim arbitration --seed SEED --runs 1`.
 
 use quorum_core::arbitration::Mode;
+use quorum_sim::arbitration::internal::FurtherCounts;
 use quorum_sim::plan::{FixedParameters, Plan};
 use quorum_sim::run::{Campaign, run};
 use quorum_sim::world::TimelineDetail;
@@ -132,6 +133,14 @@ fn hostile_disk_never_produces_two_owners() {
     };
     let campaign = assert_campaign_passes(4, asked, RUNS);
     assert!(campaign.counts.owners > 100, "{:?}", campaign.counts);
+}
+
+#[test]
+fn few_san_worlds_are_excused_and_their_promises_are_tested() {
+    let campaign = assert_campaign_passes(5, options_for_mode(Mode::Persistent), RUNS);
+    let counts = FurtherCounts::of(&campaign.counts);
+    assert!(counts.san.excused * 20 <= counts.san.worlds, "{counts:?}");
+    assert!(counts.pauses_survived * 2 > counts.san.worlds, "{counts:?}");
 }
 
 /// `.ci/long` replaces this seed with a fresh one.

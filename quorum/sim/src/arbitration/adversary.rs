@@ -29,6 +29,9 @@ pub struct Adversary {
 /// How many actions per thousand are scripted scenes, in worlds that have a specific shape.
 const SCENES_PER_MILLE: u64 = 400;
 
+/// How many starts per thousand follow a reboot, so that the node does not know its own old keys.
+const REBOOTS_PER_MILLE: u64 = 200;
+
 /// Maximum number of foreign initiators.
 pub const FOREIGN_INITIATORS_MAX: u32 = 2;
 
@@ -180,6 +183,9 @@ impl Adversary {
             if let Some(node) = world.node(number) {
                 node.faults.push(("REGISTER".into(), Fault::NoPath));
             }
+        }
+        if self.rng.chance(REBOOTS_PER_MILLE) {
+            world.forget_boot(number);
         }
         match self.rng.below(10) {
             0..=5 => {

@@ -3,6 +3,7 @@
 
 use crate::arbitration::checkers::Excuse;
 use crate::arbitration::faults::FaultKind;
+use crate::arbitration::turns::Turn;
 use quorum_core::arbitration::{Guard, Mode, Stage};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -67,8 +68,37 @@ pub struct Counts {
     transitions_spc2: [[u64; STAGE_COUNT]; STAGE_COUNT],
     guards: [u64; Guard::ALL.len()],
     excuses: [u64; Excuse::ALL.len()],
+    pub(crate) turns: [u64; Turn::ALL.len()],
+    pub(crate) san_faults: BTreeMap<&'static str, u64>,
+    /// Number of promised pauses that the service has survived.
+    pub(crate) pauses_survived: u64,
+    /// The SAN worlds, and the others.
+    pub(crate) san_worlds: Worlds,
+    pub(crate) storm_worlds: Worlds,
     /// Number of inputs on which the effect of each guard was tested.
     pub guard_trials: u64,
+}
+
+/// How many worlds of one kind were played, and how many of them a documented limit has excused.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Worlds {
+    pub(crate) played: u64,
+    pub(crate) excused: u64,
+    pub(crate) by_limit: BTreeMap<&'static str, u64>,
+}
+
+impl Worlds {
+    fn add(&mut self, other: &Self) {
+        self.played += other.played;
+        self.excused += other.excused;
+        add_by_name(&mut self.by_limit, &other.by_limit);
+    }
+}
+
+fn add_by_name(sums: &mut BTreeMap<&'static str, u64>, more: &BTreeMap<&'static str, u64>) {
+    for (name, count) in more {
+        *sums.entry(name).or_default() += count;
+    }
 }
 
 impl Default for Counts {
@@ -101,6 +131,11 @@ impl Default for Counts {
             transitions_spc2: [[0; STAGE_COUNT]; STAGE_COUNT],
             guards: [0; Guard::ALL.len()],
             excuses: [0; Excuse::ALL.len()],
+            turns: [0; Turn::ALL.len()],
+            san_faults: BTreeMap::new(),
+            pauses_survived: 0,
+            san_worlds: Worlds::default(),
+            storm_worlds: Worlds::default(),
             guard_trials: 0,
         }
     }
@@ -110,6 +145,39 @@ impl Counts {
     /// Counts a fault.
     pub(crate) fn count_fault(&mut self, kind: FaultKind) {
         self.faults[kind as usize] += 1;
+    }
+
+    pub(crate) fn count_san_fault(&mut self, name: &'static str) {
+        *self.san_faults.entry(name).or_default() += 1;
+    }
+
+    /// Records that the service was back `took` after the faults, where `bound` was allowed.
+    pub(crate) fn count_recovery(&mut self, took: Duration, bound: Duration) {
+        let left = bound.saturating_sub(took).as_millis() * 1000 / bound.as_millis().max(1);
+        let left = u64::try_from(left).unwrap_or(1000);
+        self.healed_longest = self.healed_longest.max(took);
+        self.healed_room_per_mille = self.healed_room_per_mille.min(left);
+    }
+
+    pub(crate) fn count_turn(&mut self, turn: Turn) {
+        self.turns[turn as usize] += 1;
+    }
+
+    /// Counts the one world whose counters these are, when it has ended.
+    pub(crate) fn count_world(&mut self, is_san: bool) {
+        let is_met = |excuse: &Excuse| excuse.is_limit() && self.excuses[*excuse as usize] > 0;
+        let limits = Excuse::ALL.into_iter().filter(is_met);
+        let by_limit: BTreeMap<_, _> = limits.map(|limit| (limit.name(), 1)).collect();
+        let worlds = if is_san {
+            &mut self.san_worlds
+        } else {
+            &mut self.storm_worlds
+        };
+        *worlds = Worlds {
+            played: 1,
+            excused: u64::from(!by_limit.is_empty()),
+            by_limit,
+        };
     }
 
     /// Counts a machine's transition between two stages.
@@ -141,7 +209,7 @@ impl Counts {
     /// Returns the total number of faults.
     #[must_use]
     pub fn all_faults(&self) -> u64 {
-        self.faults.iter().sum()
+        self.faults.iter().chain(self.san_faults.values()).sum()
     }
 
     /// Returns the number of faults of each kind.
@@ -203,6 +271,10 @@ impl Counts {
         self.healed += other.healed;
         self.defences += other.defences;
         self.guard_trials += other.guard_trials;
+        self.pauses_survived += other.pauses_survived;
+        self.san_worlds.add(&other.san_worlds);
+        self.storm_worlds.add(&other.storm_worlds);
+        add_by_name(&mut self.san_faults, &other.san_faults);
         let sums = |into: &mut [u64], from: &[u64]| {
             for (sum, more) in into.iter_mut().zip(from) {
                 *sum += more;
@@ -211,6 +283,7 @@ impl Counts {
         sums(&mut self.faults, &other.faults);
         sums(&mut self.guards, &other.guards);
         sums(&mut self.excuses, &other.excuses);
+        sums(&mut self.turns, &other.turns);
         for (into, from) in self.transitions.iter_mut().zip(&other.transitions) {
             sums(into, from);
         }

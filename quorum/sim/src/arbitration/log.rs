@@ -9,7 +9,7 @@
 //! * The write takes effect, but its response is *lost*.
 //!
 //! Invariant: a node that receives `Held` can open the log and finds every previously acknowledged
-//! record, despite late writes. As an exception, an earlier owner may write after a late REGISTER,
+//! record exactly once, despite late writes. As an exception, an earlier owner may write after a late REGISTER,
 //! or while the disk is unreserved (SCSI-2, an operator's CLEAR, a power loss without APTPL). The
 //! log has then had two writers, so the simulator counts it and stops checking it.
 
@@ -20,6 +20,7 @@ use qlog::{
 };
 use quorum_core::arbitration::ParkedMark;
 use scsi::reservation::Key;
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -158,6 +159,8 @@ pub(crate) struct QuorumLog {
     /// Whether an earlier owner has written while the disk was unreserved. If so, the log is no
     /// longer checked.
     exposed: bool,
+    /// The mark as it was last read, until a superblock may have changed. Challengers poll it.
+    mark: OnceCell<Option<ParkedMark>>,
 }
 
 /// The result of a log operation.
@@ -211,6 +214,7 @@ impl QuorumLog {
             open: BTreeMap::new(),
             acknowledged: Vec::new(),
             exposed: false,
+            mark: OnceCell::new(),
         }
     }
 
@@ -249,6 +253,15 @@ impl QuorumLog {
             .is_some_and(|open| open.log.poisoned().is_none())
     }
 
+    /// Returns the LSN of the next record of `node`, if it has a handle.
+    pub(crate) fn next_lsn(&self, node: u8) -> Option<u64> {
+        Some(self.open.get(&node)?.log.position().next.0)
+    }
+
+    pub(crate) const fn is_exposed(&self) -> bool {
+        self.exposed
+    }
+
     /// Reads the log and starts an epoch for a new owner.
     ///
     /// # Errors
@@ -260,6 +273,7 @@ impl QuorumLog {
         rng: &mut Rng,
     ) -> Result<LogOutcome, String> {
         self.open.remove(&node);
+        self.mark.take();
         let mut found = ReplayedTokens::default();
         let recovered = match qlog::open(self.port.clone(), &mut found) {
             Ok(recovered) => recovered,
@@ -268,6 +282,9 @@ impl QuorumLog {
             Err(why) => return Err(format!("n{node} cannot read the log: {why}")),
         };
         let there: BTreeSet<u64> = found.0.iter().copied().collect();
+        if there.len() < found.0.len() && !self.exposed {
+            return Err(format!("n{node} finds a record twice in the log"));
+        }
         let missing = |token: &&u64| !there.contains(token);
         let lost = self.acknowledged.iter().find(missing);
         if let Some(lost) = lost.filter(|_| !self.exposed) {
@@ -329,6 +346,7 @@ impl QuorumLog {
 
     /// Writes the hand-over marker and closes the owner's log handle.
     pub(crate) fn park(&mut self, node: u8) -> LogOutcome {
+        self.mark.take();
         let parked = self
             .open
             .get(&node)
@@ -338,7 +356,8 @@ impl QuorumLog {
     }
 
     /// Applies a long-abandoned write to the medium.
-    pub(crate) fn apply_late_write(&self, offset: u64, bytes: &[u8]) {
+    pub(crate) fn apply_late_write(&mut self, offset: u64, bytes: &[u8]) {
+        self.mark.take();
         let mut region = self.port.lock();
         if let Ok(range) = range(offset, bytes.len(), region.image.len()) {
             region.image[range].copy_from_slice(bytes);
@@ -347,10 +366,12 @@ impl QuorumLog {
 
     /// Reads the hand-over marker.
     pub(crate) fn read_parked_mark(&self) -> Option<ParkedMark> {
-        let parked = qlog::peek(&self.port).ok()?.parked?;
-        Some(ParkedMark {
-            epoch: parked.epoch.0,
-            holder: Key::new(parked.owner.key)?,
+        *self.mark.get_or_init(|| {
+            let parked = qlog::peek(&self.port).ok()?.parked?;
+            Some(ParkedMark {
+                epoch: parked.epoch.0,
+                holder: Key::new(parked.owner.key)?,
+            })
         })
     }
 

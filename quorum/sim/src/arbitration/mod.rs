@@ -17,7 +17,8 @@
 //! | the real log on the simulated disk | `log` |
 //! | generating a world from a seed | [`plan`], [`adversary`] |
 //! | running one or many worlds | [`run`] |
-//! | statistics and transition coverage | [`counts`], [`transitions`] |
+//! | worlds with the faults of a real SAN | `san_run` |
+//! | statistics and transition coverage | [`counts`], [`transitions`], `turns` |
 //! | the effect of each guard | [`trial`] |
 //! | model checking of small worlds | [`exhaustive`] |
 //! | scripted worlds | `script` (feature) |
@@ -28,15 +29,18 @@ pub mod counts;
 pub mod disk;
 pub mod exhaustive;
 pub mod faults;
+pub mod internal;
 pub(crate) mod log;
 pub mod node;
 pub mod plan;
 pub mod run;
+pub(crate) mod san_run;
 pub(crate) mod scenes;
 #[cfg(feature = "script")]
 pub mod script;
 pub mod transitions;
 pub mod trial;
+pub(crate) mod turns;
 pub mod words;
 pub mod world;
 

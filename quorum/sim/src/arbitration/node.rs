@@ -8,8 +8,13 @@ use crate::arbitration::faults::Fault;
 use crate::arbitration::world::tenancies::Tenant;
 use crate::clock::Clock;
 use crate::host::Host;
+use crate::san::Link;
+use crate::term::LatestTerm;
 use quorum_core::Instant;
-use quorum_core::arbitration::{Arbitration, CommandId, Config, PathId};
+use quorum_core::arbitration::internal::{
+    Control, InternalGuards, Lineage, Message, Order, PathTraits, Step,
+};
+use quorum_core::arbitration::{Arbitration, CommandId, Config, Input, PathId};
 use scsi::reservation::{Key, Verb};
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::{Deref, DerefMut};
@@ -32,7 +37,6 @@ pub enum Belief {
 /// A command that was issued but not sent, because its process stalled.
 #[derive(Clone, Debug)]
 pub(crate) struct UnsentCommand {
-    pub(crate) id: CommandId,
     pub(crate) path: PathId,
     pub(crate) verb: Verb,
     pub(crate) timeout: Duration,
@@ -44,9 +48,43 @@ pub(crate) struct UnsentCommand {
 #[derive(Clone, Debug)]
 pub(crate) struct PendingCommand {
     pub(crate) id: CommandId,
+    pub(crate) path: PathId,
     pub(crate) verb: Verb,
-    /// The local time at which the command times out, counted from when it was issued.
-    pub(crate) given_up_at: Instant,
+}
+
+/// What a node runs, beyond its [`Config`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Program {
+    /// Whether it is an election, which commits batches to a real log, instead of `arbitrate`.
+    pub(crate) is_election: bool,
+    pub(crate) freeze_for: Option<Duration>,
+    pub(crate) keeps_disk_closed: bool,
+    pub(crate) path_traits: PathTraits,
+    pub(crate) guards: InternalGuards,
+}
+
+impl Program {
+    /// A program that uses a bare `Arbiter`, which is what scripts run.
+    pub(crate) const BARE: Self = Self {
+        is_election: false,
+        freeze_for: None,
+        keeps_disk_closed: false,
+        path_traits: PathTraits {
+            may_grow: false,
+            confuses_sessions: false,
+        },
+        guards: InternalGuards::ALL_ON,
+    };
+}
+
+/// What the world has observed of a term that may lapse.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LapseWatch {
+    pub(crate) is_lapsed: bool,
+    /// Whether the term has reported that it could not outlast a pause.
+    pub(crate) is_unprotected: bool,
+    /// The key and path of each REGISTER that has had no definite answer.
+    pub(crate) unanswered: BTreeSet<(Key, PathId)>,
 }
 
 /// One contender.
@@ -57,6 +95,21 @@ pub struct Node {
     pub config: Config,
     /// The host, with the machine, clock and pause state. `Node` dereferences to this field.
     pub host: Host<Arbitration>,
+    pub(crate) program: Program,
+    /// The control of the machine in `host`.
+    pub(crate) control: Option<Control>,
+    pub(crate) latest_term: LatestTerm,
+    /// Whether the arbiter is in the middle of a step.
+    pub(crate) is_arbiter_busy: bool,
+    /// Released inputs that no driver of ours sends, and which therefore bypass the control.
+    pub(crate) foreign_inputs: VecDeque<Input>,
+    /// The notes of this boot's arbiters.
+    pub(crate) lineage: Lineage,
+    pub(crate) lapse: LapseWatch,
+    /// The link of each path.
+    pub(crate) links: Vec<Link>,
+    /// The paths on which the arbiter lets the log write.
+    pub(crate) writable_paths: Vec<PathId>,
     pub(crate) unsent: Vec<UnsentCommand>,
     /// The local time at which the node's stopped clock resumed. Proofs of disk ownership from
     /// before this time are invalid.
@@ -162,11 +215,20 @@ impl DerefMut for Node {
 impl Node {
     pub(crate) fn new(config: Config, clock: Clock) -> Self {
         let paths = usize::from(config.paths);
-        let tenant = Tenant::new(&config);
+        let tenant = Tenant::new(&config, &Program::BARE);
         Self {
             number: config.node.0,
             config,
             host: Host::new(clock),
+            program: Program::BARE,
+            control: None,
+            latest_term: LatestTerm::default(),
+            is_arbiter_busy: false,
+            foreign_inputs: VecDeque::new(),
+            lineage: Lineage::default(),
+            lapse: LapseWatch::default(),
+            links: vec![Link::default(); paths],
+            writable_paths: Vec::new(),
             unsent: Vec::new(),
             clock_resumed_at: None,
             clock_stopped_at: Instant::ZERO,
@@ -210,10 +272,15 @@ impl Node {
     /// Kills the process immediately.
     pub(crate) fn die(&mut self, now: Instant) {
         self.host.die(now);
+        self.control = None;
+        self.latest_term = LatestTerm::default();
+        self.foreign_inputs.clear();
+        self.lapse = LapseWatch::default();
+        self.writable_paths.clear();
         self.unsent.clear();
         self.belief = Belief::Nothing;
         self.key = None;
-        self.tenant = Tenant::new(&self.config);
+        self.tenant = Tenant::new(&self.config, &self.program);
         self.writes_out = 0;
         self.hungry = false;
         self.path_good.fill(false);
@@ -223,6 +290,42 @@ impl Node {
         self.win = Win::default();
         self.release_asked_at = None;
         self.ambushes.clear();
+    }
+
+    /// Hands a message to the arbiter, without running it.
+    pub(crate) fn post(&mut self, now: Instant, message: Message) {
+        let shows = self.clock.to_local_time(now);
+        if let (Some(control), Some(machine)) = (&mut self.control, &mut self.host.machine) {
+            control.receive(machine, self.latest_term.at(shows), message);
+        }
+    }
+
+    pub(crate) fn next_step(&mut self, now: Instant) -> Option<Step> {
+        let shows = self.clock.to_local_time(now);
+        let (control, machine) = (self.control.as_mut()?, self.host.machine.as_ref()?);
+        let foreign = self.foreign_inputs.pop_front().map(Step::Input);
+        foreign.or_else(|| control.next_step(machine, shows))
+    }
+
+    pub(crate) fn poll_order(&mut self, now: Instant) -> Option<Order> {
+        let shows = self.clock.to_local_time(now);
+        let (control, machine) = (self.control.as_mut()?, self.host.machine.as_ref()?);
+        control.poll_order(machine, self.latest_term.at(shows), shows)
+    }
+
+    /// Returns the local time at which the arbiter's thread or its self-stop timer must wake.
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        let (control, machine) = (self.control.as_ref()?, self.machine.as_ref()?);
+        let expiry = self.latest_term.state.and_then(|term| term.deadline());
+        control
+            .next_deadline(machine)
+            .into_iter()
+            .chain(expiry)
+            .min()
+    }
+
+    pub(crate) fn arm_timer(&mut self) {
+        self.timer = self.next_deadline().map(|at| self.clock.to_world_time(at));
     }
 
     /// Allocates a block of unused serials.

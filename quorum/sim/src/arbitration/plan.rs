@@ -3,10 +3,13 @@
 
 use crate::arbitration::disk::MissingFeatures;
 use crate::arbitration::faults::Chances;
+use crate::arbitration::node::Program;
 use crate::arbitration::words::CLUSTER;
 use crate::rng::Rng;
+use crate::san::draw_paths;
+use quorum_core::arbitration::internal::{InternalGuards, PathTraits};
 use quorum_core::arbitration::{Config, Guards, Mode, NodeNumber, Policy};
-use quorum_core::times::{Demand, Profile, Times};
+use quorum_core::times::{Demand, Profile, Times, internal};
 use scsi::logical_unit::Behaviour;
 use std::fmt;
 use std::time::Duration;
@@ -101,6 +104,9 @@ pub enum TimesFrom {
     Solved(Duration),
 }
 
+/// The times of `medium`, which the released [`Profile`] cannot name.
+const MEDIUM: Times = internal::Profile::Medium.times(Mode::Persistent);
+
 /// A clock drift of 1 %.
 const WIDE_DRIFT_PPM: u32 = 10_000;
 
@@ -133,7 +139,7 @@ impl Plan {
         let has_log = persistent && rng.chance(500);
         let shape = draw_shape(seed, mode, lacks.aptpl || behaviour == Behaviour::Tgt);
         let keeps_log = Rng(seed ^ 0x0010_6000).chance(150) && (has_log || !persistent);
-        Self {
+        let storm = Self {
             seed,
             mode,
             behaviour,
@@ -153,7 +159,61 @@ impl Plan {
             span: times.challenge_wait * 150,
             shape,
             guards: asked.guards,
+        };
+        if storm.is_san() {
+            storm.for_san()
+        } else {
+            storm
         }
+    }
+
+    /// Returns whether this is a [SAN world](crate::arbitration::san_run), as most of those with
+    /// persistent reservations on an honest disk are.
+    pub(crate) fn is_san(&self) -> bool {
+        self.mode == Mode::Persistent
+            && self.behaviour != Behaviour::Hostile
+            && Rng(self.seed ^ 0x05a0_0000).chance(650)
+    }
+
+    fn for_san(self) -> Self {
+        let mut rng = Rng(self.seed ^ 0x05a0_0001);
+        let times = if rng.chance(200) { MEDIUM } else { self.times };
+        let keeps_log = rng.chance(300);
+        let noise = rng.pick(&[0, 0, 100, 400]);
+        Self {
+            paths: draw_paths(&mut rng),
+            times,
+            has_log: keeps_log || rng.chance(200),
+            keeps_log,
+            chances: draw_fault_rates(&mut rng, noise),
+            late_timers: self.late_timers.min(noise),
+            span: times.challenge_wait * 200,
+            shape: Shape::Everything,
+            ..self
+        }
+    }
+
+    /// Returns what a node runs.
+    pub(crate) fn program(&self, node: u8, guards: InternalGuards) -> Program {
+        let mut program = Program {
+            keeps_disk_closed: true,
+            guards,
+            ..Program::BARE
+        };
+        if !self.is_san() {
+            return program;
+        }
+        let mut rng = Rng(self.seed ^ 0x05a0_0002);
+        program.is_election = self.keeps_log && rng.chance(700);
+        program.path_traits = PathTraits {
+            may_grow: rng.chance(500),
+            confuses_sessions: self.behaviour == Behaviour::Lio && rng.chance(300),
+        };
+        let limit = rng.pick(&[self.times.challenge_wait * 12, Duration::from_secs(90)]);
+        // In some worlds, one node lacks the option.
+        let has_option = rng.chance(600) && (node != 2 || rng.chance(850));
+        program.freeze_for = (has_option && !program.is_election).then_some(limit);
+        program
     }
 
     /// Returns the configuration of a node's machine.
@@ -268,6 +328,7 @@ impl fmt::Display for Plan {
             write!(f, " with {} paths", self.paths)?;
         }
         match self.times_from {
+            _ if self.times == MEDIUM => write!(f, ", medium times")?,
             TimesFrom::Profile(profile) => write!(f, ", {} times", profile.name())?,
             TimesFrom::Solved(takeover) => write!(
                 f,
@@ -286,7 +347,11 @@ impl fmt::Display for Plan {
                 write!(f, ", no {what}")?;
             }
         }
+        let program = self.program(1, InternalGuards::ALL_ON);
         match self.shape {
+            _ if program.is_election => write!(f, ", an election on a SAN")?,
+            _ if program.freeze_for.is_some() => write!(f, ", --freeze-for on a SAN")?,
+            Shape::Everything if self.is_san() => write!(f, ", on a SAN")?,
             Shape::Everything => {}
             Shape::PowerCycles => write!(f, ", power cycles")?,
             Shape::Rivals => write!(f, ", rivals")?,

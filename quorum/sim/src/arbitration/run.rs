@@ -7,18 +7,20 @@ use crate::arbitration::disk::Disk;
 use crate::arbitration::faults::{ABANDONED_IN_FLIGHT_MAX, Chances, FaultKind};
 use crate::arbitration::node::{Belief, Node};
 use crate::arbitration::plan::{FixedParameters, Plan};
+use crate::arbitration::san_run;
 use crate::arbitration::trial::Trials;
 use crate::arbitration::world::{ActivityIntervals, TimelineDetail, World};
 use crate::clock::Clock;
 use crate::phases::{Suffering as _, run_fault_phase, run_recovery_phase};
 use crate::rng::Rng;
 use quorum_core::Instant;
+use quorum_core::arbitration::internal::InternalGuards;
 use quorum_core::arbitration::{Arbitration, Mode, Stage};
 use scsi::logical_unit::Behaviour;
 use std::time::Duration;
 
 /// How many lines before a violation a report shows.
-const CONTEXT_LINES: usize = 400;
+pub(crate) const CONTEXT_LINES: usize = 400;
 
 /// The result of one run.
 #[derive(Debug)]
@@ -36,20 +38,24 @@ pub struct Outcome {
 /// Runs one world.
 #[must_use]
 pub fn run(plan: &Plan, tells: TimelineDetail, trials: &mut Option<Trials>) -> Outcome {
-    let mut world = build_world(plan);
+    run_with(plan, InternalGuards::ALL_ON, tells, trials)
+}
+
+pub(crate) fn run_with(
+    plan: &Plan,
+    guards: InternalGuards,
+    tells: TimelineDetail,
+    trials: &mut Option<Trials>,
+) -> Outcome {
+    let mut world = build_world(plan, guards);
     world.set_timeline_detail(tells);
     world.trials = trials.take();
-    let mut adversary = Adversary::new(plan);
-    let end = Instant::ZERO + plan.span;
-    run_fault_phase(&mut world, end, |world| {
-        let pause = adversary.pause(world, plan);
-        world.run(pause);
-        adversary.act(world, plan);
-        world.forget_old_lines(CONTEXT_LINES);
-    });
-    if !world.is_broken() {
-        heal(&mut world, plan);
+    if world.is_san {
+        san_run::play(&mut world, plan);
+    } else {
+        play_storm(&mut world, plan);
     }
+    world.counts.count_world(world.is_san);
     *trials = world.trials.take();
     Outcome {
         plan: plan.clone(),
@@ -59,7 +65,22 @@ pub fn run(plan: &Plan, tells: TimelineDetail, trials: &mut Option<Trials>) -> O
     }
 }
 
-fn build_world(plan: &Plan) -> World {
+fn play_storm(world: &mut World, plan: &Plan) {
+    world.start(1);
+    let mut adversary = Adversary::new(plan);
+    run_fault_phase(world, Instant::ZERO + plan.span, |world| {
+        let pause = adversary.pause(world, plan);
+        world.run(pause);
+        adversary.act(world, plan);
+        world.forget_old_lines(CONTEXT_LINES);
+    });
+    if !world.is_broken() {
+        heal(world, plan);
+    }
+}
+
+/// Creates a world whose nodes have not started. A SAN world has a further machine for its visitors.
+pub(crate) fn build_world(plan: &Plan, guards: InternalGuards) -> World {
     let mut rng = Rng(plan.seed ^ 0xc10c);
     let disk = Disk::new(plan.behaviour, plan.seed, plan.lacks);
     let mut world = World::new(plan.seed, disk);
@@ -69,15 +90,24 @@ fn build_world(plan: &Plan) -> World {
     };
     let micros = |span: Duration| u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
     let drift = i64::from(plan.times.drift_ppm);
-    for number in 1..=plan.nodes {
+    world.is_san = plan.is_san();
+    // The disks of most SANs are far faster than the times allow.
+    let slowest = if world.is_san {
+        rng.pick(&[10, 10, 90])
+    } else {
+        90
+    };
+    for number in 1..=plan.nodes + u8::from(world.is_san) {
         let wrong = rng.below(2 * drift.unsigned_abs() + 1).cast_signed() - drift;
         let rate = i32::try_from(wrong).unwrap_or(0);
         let clock = Clock::new(rate, Duration::from_micros(rng.below(1_000_000_000)));
         world.add(plan.config(number), clock);
-        let trip =
-            Duration::from_micros(200 + rng.below(micros(plan.times.round_trip) * 9 / 10 - 200));
+        let trip = Duration::from_micros(
+            200 + rng.below((micros(plan.times.round_trip) * slowest / 100).saturating_sub(200)),
+        );
         if let Some(node) = world.node(number) {
             node.round_trip = trip;
+            node.program = plan.program(number, guards);
         }
     }
     world.chances = plan.chances;
@@ -87,7 +117,6 @@ fn build_world(plan: &Plan) -> World {
     world.late_timers = Some(plan.late_timers);
     // A disk that returns false results cannot protect a live owner.
     world.checkers.live_owner.void = plan.behaviour == Behaviour::Hostile;
-    world.start(1);
     world
 }
 
@@ -170,14 +199,7 @@ fn require_owner(world: &mut World, plan: &Plan) {
     }
     let owner_at = owner.map(|_| world.now());
     match progress::check(healed_at, owner_at, bound) {
-        Ok(took) => {
-            let left = bound.saturating_sub(took).as_millis() * 1000 / bound.as_millis().max(1);
-            let left = u64::try_from(left).unwrap_or(1000);
-            let counts = &mut world.counts;
-            counts.healed += 1;
-            counts.healed_longest = counts.healed_longest.max(took);
-            counts.healed_room_per_mille = counts.healed_room_per_mille.min(left);
-        }
+        Ok(took) => world.counts.count_recovery(took, bound),
         Err(what) => {
             world
                 .checkers
@@ -185,6 +207,7 @@ fn require_owner(world: &mut World, plan: &Plan) {
             return;
         }
     }
+    world.counts.healed += 1;
     // The owner must now keep the disk.
     world.checkers.live_owner.protected = owner;
     world.run(plan.times.challenge_wait * 4);
@@ -199,6 +222,7 @@ pub struct Campaign {
     /// The statistics of all runs so far.
     pub counts: Counts,
     trials: Option<Trials>,
+    pub(crate) guards: InternalGuards,
 }
 
 impl Campaign {
@@ -212,6 +236,7 @@ impl Campaign {
             runs: 0,
             counts: Counts::default(),
             trials: trials.then(Trials::default),
+            guards: InternalGuards::ALL_ON,
         }
     }
 
@@ -239,12 +264,18 @@ impl Campaign {
     pub fn next_run(&mut self) -> Result<(), Box<Outcome>> {
         let plan = Plan::of(self.seed_of(self.runs), &self.asked);
         self.runs += 1;
-        let outcome = run(&plan, TimelineDetail::Nothing, &mut self.trials);
+        let outcome = run_with(
+            &plan,
+            self.guards,
+            TimelineDetail::Nothing,
+            &mut self.trials,
+        );
         self.counts.add(&outcome.counts);
         if outcome.violations.is_empty() {
             return Ok(());
         }
-        Err(Box::new(run(&plan, TimelineDetail::Everything, &mut None)))
+        let replay = run_with(&plan, self.guards, TimelineDetail::Everything, &mut None);
+        Err(Box::new(replay))
     }
 
     /// Returns whether the campaign covers `mode`.

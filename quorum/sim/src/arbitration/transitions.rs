@@ -29,6 +29,10 @@ pub const fn rare(mode: Mode) -> &'static [Transition] {
             (Stage::Retaking, Stage::Winning),
             // Another node took the disk between the owner's read and its next REGISTER.
             (Stage::RetakeRegistering, Stage::Deposed),
+            // A challenger defers after a pause, and its next look for the mark is due at once.
+            (Stage::Looking, Stage::ReadingMark),
+            // An owner is asked to release the disk while a lost write may still land.
+            (Stage::Owner, Stage::Released),
         ],
         Mode::Spc2 => &[],
     }
@@ -64,6 +68,7 @@ const PERSISTENT_TRANSITIONS: &[Transition] = &[
     (Stage::Waiting, Stage::Looking),
     (Stage::Waiting, Stage::Leaving),
     (Stage::Looking, Stage::Registering),
+    (Stage::Looking, Stage::Waiting),
     (Stage::Looking, Stage::Taking),
     (Stage::Looking, Stage::Winning),
     (Stage::Looking, Stage::Leaving),

@@ -25,6 +25,7 @@ mod recovery;
 mod replicated;
 mod roll;
 mod san;
+mod san_guards;
 mod seeds;
 mod steps;
 mod topology;

@@ -28,6 +28,8 @@
 mod io;
 mod lane;
 mod term_state;
+#[cfg(test)]
+mod tests;
 
 pub use io::{LogQuery, Message, Order, Request, Step};
 pub use term_state::{Extension, TermState, Terms, WriteAccess};

@@ -16,10 +16,12 @@ pub(crate) enum Excuse {
     UnbarredWrite,
     LetInWrite,
     HostileDisk,
+    SharedNexus,
+    UnansweredRegister,
 }
 
 impl Excuse {
-    pub(crate) const ALL: [Self; 10] = [
+    pub(crate) const ALL: [Self; 12] = [
         Self::OwnerInTrouble,
         Self::DiskInTrouble,
         Self::KeyOfTroubledOwner,
@@ -30,7 +32,18 @@ impl Excuse {
         Self::UnbarredWrite,
         Self::LetInWrite,
         Self::HostileDisk,
+        Self::SharedNexus,
+        Self::UnansweredRegister,
     ];
+
+    /// Returns whether this is a documented limit of the product. That an owner in trouble loses
+    /// the disk is no limit, but what failover is for.
+    pub(crate) const fn is_limit(self) -> bool {
+        !matches!(
+            self,
+            Self::OwnerInTrouble | Self::DiskInTrouble | Self::KeyOfTroubledOwner
+        )
+    }
 
     pub(crate) const fn name(self) -> &'static str {
         match self {
@@ -44,6 +57,8 @@ impl Excuse {
             Self::UnbarredWrite => "old write lands without a barrier",
             Self::LetInWrite => "old write lands after a late REGISTER",
             Self::HostileDisk => "hostile disk breaks a property",
+            Self::SharedNexus => "old write lands through a shared nexus",
+            Self::UnansweredRegister => "no path can vouch for a paused owner's key",
         }
     }
 }

@@ -40,6 +40,10 @@ impl LiveOwner {
         self.window = window;
     }
 
+    pub(crate) const fn window(&self) -> Duration {
+        self.window
+    }
+
     /// Records a node fault that exceeds what the timing inequalities allow for.
     pub fn on_node_fault(&mut self, now: Instant, node: NodeNo) {
         let trouble = self.faults.entry(node).or_default();

@@ -10,6 +10,7 @@
 //! * [`earlier_owners`]: a new owner knows the latest possible time of an earlier owner's proof.
 //! * [`terms`]: a term's events are truthful about the reservation, the barrier and feeding.
 //! * [`progress`]: once faults end, a node owns the disk within the solver's time limit.
+//! * `survival`: a service survives the pauses of the disk that the manual promises.
 //!
 //! A checker receives events as plain values in simulated time, and returns violations. It depends
 //! on neither the simulator nor the state machines, so tests of real processes can use it too.
@@ -23,6 +24,7 @@ pub mod one_owner;
 pub mod own_key;
 pub mod progress;
 pub mod self_stop;
+pub(crate) mod survival;
 pub mod takes;
 pub mod terms;
 

@@ -14,6 +14,7 @@
 //!   poll.
 
 use quorum_core::Instant;
+use quorum_core::arbitration::internal::is_canary;
 use quorum_core::arbitration::{ClusterTag, Config, KeyOwner, ParkedMark};
 use scsi::reservation::{
     Answer, Attention, AttentionKind, Exchange, Key, PersistentState, Reply, Support, Verb,
@@ -97,7 +98,7 @@ impl ObservedCommands {
                     existing,
                     ..
                 },
-            ) if *existing != Some(*key) => {
+            ) if *existing != Some(*key) && !is_canary(*key) => {
                 self.record_registration(now, *key);
             }
             (Answer::Done(_), Verb::RegisterIgnoringExisting { new: Some(key), .. }) => {

@@ -7,7 +7,7 @@ use crate::arbitration::faults::FaultKind;
 use crate::arbitration::node::{Belief, TriggeredEvent};
 use crate::arbitration::world::tenancies::Tenant;
 use quorum_core::Instant;
-use quorum_core::arbitration::internal::{InternalGuards, PathTraits, Setup};
+use quorum_core::arbitration::internal::Request;
 use quorum_core::arbitration::{Input, Mode, ParkedMark, PathId};
 use scsi::reservation::{Key, RegisterOptions, Verb};
 use std::time::Duration;
@@ -33,30 +33,16 @@ impl World {
             self.disk.log_in_again(nexus);
             self.on_disk_change(was_open);
         }
+        self.start_process(index, false);
+    }
+
+    /// Starts a process on a node that has none.
+    pub(super) fn start_process(&mut self, index: usize, has_old_writes: bool) {
         let node = &mut self.nodes[index];
-        let serials = node.allocate_serials();
-        let life = node.incarnation;
-        let setup = Setup {
-            config: node.config.clone(),
-            path_traits: PathTraits {
-                may_grow: false,
-                confuses_sessions: false,
-            },
-            lineage: None,
-            has_old_writes: false,
-            stands_in_line: false,
-            asks_first: false,
-            marks: None,
-            outlasts_pauses: false,
-            keeps_disk_closed: false,
-            shortens_hand_over: !number.is_multiple_of(3),
-            guards: InternalGuards::ALL_ON,
-        };
-        node.machine = Some(setup.build());
-        node.tenant = Tenant::new(&node.config);
-        let feed = Step::Feed { node: number, life };
-        self.schedule(self.rhythm.feed, feed);
-        self.deliver_input(index, Input::Start { serials });
+        node.tenant = Tenant::new(&node.config, &node.program);
+        let (node, life) = (node.number, node.incarnation);
+        self.schedule(self.rhythm.feed, Step::Feed { node, life });
+        self.start_arbiter(index, has_old_writes);
     }
 
     /// Like `start`, but keeps the sessions until all of the old process's writes have completed.
@@ -138,7 +124,7 @@ impl World {
         self.kill_process(index);
     }
 
-    fn kill_process(&mut self, index: usize) {
+    pub(super) fn kill_process(&mut self, index: usize) {
         let now = self.now;
         let node = &mut self.nodes[index];
         node.die(now);
@@ -180,7 +166,11 @@ impl World {
             && node.outstanding.is_empty()
             && shows < node.proved_until
             && shows.saturating_since(node.fed_at) < node.config.times.self_stop;
-        self.deliver_input(index, Input::PathChanged { path, usable: up });
+        if node.machine.is_some() {
+            let changed = Input::PathChanged { path, usable: up };
+            self.nodes[index].foreign_inputs.push_back(changed);
+            self.run_arbiter(index);
+        }
         let node = &self.nodes[index];
         let reserves = node
             .outstanding
@@ -219,7 +209,7 @@ impl World {
             // Once a node registers again, the disk accepts that node's pending writes. Without
             // APTPL, nothing prevents this.
             self.excuse_writes();
-            self.opened_by_operator = true;
+            (self.opened_by_operator, self.was_ever_cleared) = (true, true);
         }
         self.on_disk_change(was_open);
     }
@@ -254,7 +244,7 @@ impl World {
     pub fn clear(&mut self, key: Key) {
         let was_open = self.disk.is_open();
         self.checkers.live_owner.disk_trouble(self.now);
-        self.opened_by_operator = true;
+        (self.opened_by_operator, self.was_ever_cleared) = (true, true);
         let aptpl = self.disk.keeps_through_power_loss();
         self.register_foreign_key(OPERATOR_NEXUS, key, aptpl);
         let _answer = self.disk.perform(OPERATOR_NEXUS, &Verb::Clear { key });
@@ -436,14 +426,15 @@ impl World {
         let key = self.nodes[index].key;
         self.mark = key.map(|holder| ParkedMark { epoch: 1, holder });
         self.nodes[index].belief = Belief::Nothing;
-        self.deliver_input(index, Input::Park);
+        self.request(index, Request::Park);
     }
 
     /// Makes a node release whatever it holds immediately, as if its writes were drained.
     pub fn release(&mut self, number: u8) {
         let index = self.index_of(number);
         self.nodes[index].belief = Belief::Nothing;
-        self.deliver_input(index, Input::Release);
+        let unresolved_write = None;
+        self.request(index, Request::Release { unresolved_write });
     }
 
     /// Stops feeding a node's arbiter for `span`.

@@ -39,16 +39,25 @@ impl World {
                 self.check_unreserved_time();
                 self.send_to_tenancy(index, Input::Retaken);
             }
+            Event::Defended { proved_at } => {
+                let proved_at = *proved_at;
+                self.send_to_tenancy(index, Input::Defended { proved_at });
+            }
             Event::Removed { .. } => self.counts.defences += 1,
             Event::Crowded { .. } => {
                 let number = self.nodes[index].number;
                 self.checkers.live_owner.on_node_fault(self.now, number);
             }
             Event::Stopped(stopped) => {
+                self.watch_end(index, stopped);
                 self.on_stopped(index, stopped);
                 let at = self.nodes[index].clock.to_local_time(self.now);
                 let why = stopped.clone();
                 self.send_to_tenancy(index, Input::Stopped { at, why });
+                // In other worlds the process lingers, and its adversary replaces it.
+                if self.is_san {
+                    self.send_to_tenancy(index, Input::ArbiterOver);
+                }
             }
             _ => {}
         }

@@ -5,8 +5,10 @@ use crate::arbitration::checkers::{Excuse, Property};
 use crate::arbitration::disk::Nexus;
 use crate::arbitration::faults::{Fault, FaultKind};
 use crate::arbitration::node::{Belief, TriggeredEvent, UnsentCommand as Held};
+use crate::san::Fate;
 use quorum_core::Instant;
-use quorum_core::arbitration::{Arbitration, CommandId, Input, Mode, PathId, Stage};
+use quorum_core::arbitration::internal::{Message, is_canary};
+use quorum_core::arbitration::{Arbitration, Mode, PathId, Stage};
 use scsi::reservation::{Answer, Exchange, Refusal, Uncertainty, Unsent, Verb};
 use std::time::Duration;
 
@@ -14,39 +16,23 @@ use std::time::Duration;
 const STATUS_BUSY: u8 = 0x08;
 
 impl World {
-    pub(super) fn send(
-        &mut self,
-        index: usize,
-        id: CommandId,
-        path: PathId,
-        verb: Verb,
-        bound: Duration,
-    ) {
-        let node = &mut self.nodes[index];
-        if node.paused {
-            node.unsent.push(Held {
-                id,
-                path,
-                verb,
-                timeout: bound,
-                decided_at: self.now,
-            });
-            return;
-        }
+    pub(super) fn send(&mut self, index: usize, path: PathId, verb: Verb, timeout: Duration) {
         let held = Held {
-            id,
             path,
             verb,
-            timeout: bound,
+            timeout,
             decided_at: self.now,
         };
-        self.send_now(index, held);
+        if self.nodes[index].paused {
+            self.nodes[index].unsent.push(held);
+        } else {
+            self.send_now(index, held);
+        }
     }
 
     /// Sends a command from its host, possibly long after it was issued.
     pub(super) fn send_now(&mut self, index: usize, held: Held) {
         let Held {
-            id,
             path,
             verb,
             timeout: bound,
@@ -71,61 +57,64 @@ impl World {
             });
             self.record_fault_excuse(index, fault, bound);
         }
-        let (effect, reply) = match fault {
+        let unknown = Answer::OutcomeUnknown;
+        let timed_out = Some((bound, unknown(Uncertainty::TimedOut)));
+        // When the command is executed, if ever, and the answer that replaces the disk's, if any.
+        let (effect, instead) = match fault {
             Some(Fault::NoPath) => {
                 let gone = Answer::NotSent(Unsent::NoPath("gone".into()));
-                return self.answer(index, id, Duration::ZERO, gone.into());
+                (None, Some((Duration::ZERO, gone)))
             }
             Some(Fault::Busy) => {
                 let busy = Answer::Refused(Refusal::Status(STATUS_BUSY));
-                return self.answer(index, id, trip, busy.into());
+                (None, Some((trip, busy)))
             }
             Some(Fault::Transport { took_effect }) => {
                 let why = Uncertainty::Transport("the connection was reset".into());
-                self.answer(index, id, trip, Answer::OutcomeUnknown(why).into());
-                if !took_effect {
-                    return;
-                }
-                (Some(trip / 2), None)
+                (took_effect.then_some(trip / 2), Some((trip, unknown(why))))
             }
-            Some(Fault::LoseRequest) => (None, None),
-            Some(Fault::LoseReply) => (Some(trip / 2), None),
-            Some(Fault::Zombie(late)) => (Some(late), None),
-            Some(Fault::Slow(late)) => (Some(late / 2), Some(late)),
-            None => (Some(trip / 2), Some(trip)),
+            Some(Fault::LoseRequest) => (None, timed_out),
+            Some(Fault::LoseReply) => (Some(trip / 2), timed_out),
+            Some(Fault::Zombie(late)) => (Some(late), timed_out),
+            Some(Fault::Slow(late)) => (Some(late / 2), timed_out.filter(|_| late > bound)),
+            None => match self.draw_fate(index, path, &verb, bound) {
+                Fate::Delayed(by) => (Some(by + trip / 2), timed_out.filter(|_| by + trip > bound)),
+                Fate::Refused {
+                    answer,
+                    is_executed,
+                } => (is_executed.then_some(trip / 2), Some((trip, answer))),
+                Fate::Lost => (None, timed_out),
+                Fate::Stuck(span) => (None, Some((span, unknown(Uncertainty::TimedOut)))),
+            },
         };
-        let node = &self.nodes[index];
-        let sent_at = node.clock.to_local_time(self.now);
-        let in_time = reply.filter(|reply| *reply <= bound);
-        let transport = matches!(fault, Some(Fault::Transport { .. }));
+        let way_back = match fault {
+            Some(Fault::Slow(late)) => late / 2,
+            _ => trip / 2,
+        };
+        let sent_at = self.nodes[index].clock.to_local_time(self.now);
         if let Some(after) = effect {
             let effect = ArrivingCommand {
                 node: number,
                 incarnation: life,
                 nexus,
-                id,
+                path,
                 verb,
                 sent_at,
-                reply_at: in_time.map(|reply| self.now + reply),
+                reply_at: instead.is_none().then(|| self.now + after + way_back),
                 late: stalled + after > bound,
                 clock_stopped: self.nodes[index].clock_stopped_in_term,
             };
             self.schedule(after, Step::Effect(effect));
         }
-        if in_time.is_none() && !transport {
-            let timed_out = Answer::OutcomeUnknown(Uncertainty::TimedOut);
-            self.answer(index, id, bound, timed_out.into());
+        if let Some((after, answer)) = instead {
+            let returned = Message::Returned {
+                path,
+                sent_at,
+                at: sent_at + after,
+                exchange: answer.into(),
+            };
+            self.reply(index, after, returned);
         }
-    }
-
-    fn answer(&mut self, index: usize, id: CommandId, after: Duration, exchange: Exchange) {
-        let sent_at = self.nodes[index].clock.to_local_time(self.now);
-        let input = Input::Answer {
-            id,
-            sent_at,
-            exchange,
-        };
-        self.reply(index, after, input);
     }
 
     /// Reports a command fault to the live-owner checker. The fault may make it acceptable for the
@@ -227,7 +216,7 @@ impl World {
         if let Verb::Register { new: Some(_), .. } = effect.verb
             && matches!(exchange.answer, Answer::Done(_))
         {
-            self.record_registration(effect.nexus, effect.late);
+            self.record_registration(effect.node, effect.nexus, effect.late);
         }
         if let Some(owner) = owner {
             self.check_key(&effect, owner);
@@ -241,12 +230,14 @@ impl World {
     }
 
     fn schedule_response(&mut self, effect: &ArrivingCommand, at: Instant, exchange: Exchange) {
+        let clock = &self.nodes[self.index_of(effect.node)].clock;
         let reply = Step::Reply {
             node: effect.node,
             life: effect.incarnation,
-            input: Input::Answer {
-                id: effect.id,
+            message: Message::Returned {
+                path: effect.path,
                 sent_at: effect.sent_at,
+                at: clock.to_local_time(at),
                 exchange,
             },
         };
@@ -333,7 +324,10 @@ impl World {
         let number = node.number;
         let protected = self.checkers.live_owner.protected == Some(number);
         let well = protected || self.has_been_healthy(owner);
-        let still = self.holds_reservation(owner);
+        // The owner puts its key back, and `live_owner` checks that it does so in time.
+        let is_canary =
+            matches!(effect.verb, Verb::Register { new: Some(key), .. } if is_canary(key));
+        let still = is_canary || self.holds_reservation(owner);
         // Only commands from the owner's current incarnation count as its own.
         let own = effect.node == number && effect.incarnation == node.incarnation;
         let by = if own { number } else { 0 };

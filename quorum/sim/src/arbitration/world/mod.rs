@@ -4,28 +4,39 @@
 //! |---|---|
 //! | this file | the event loop |
 //! | `actions` | external actions on the nodes and the disk |
+//! | `arbiter` | a node's arbiter: its steps and orders |
 //! | `beliefs` | each node's ownership events and proofs |
 //! | `commands` | a command's trip to the disk and back |
+//! | `keeper` | stopping, freezing and thawing a node's command |
+//! | `lapses` | what is observed of twins and of lapsed terms |
+//! | `operator` | starting processes again, and machines that visit |
+//! | `storage_network` | faults of paths and of the array; what must survive them |
 //! | `tenancies` | a node's use of the disk, decided by the production machine |
 //! | `stalls` | host stalls, and how they are reported to the machine |
 //! | `watch` | passing each node's inputs and outputs to the checkers |
 //! | `writes` | a data write's trip from the host to the medium, and its acknowledgement |
 //!
-//! The world acts as each machine's driver and keeps the driver contract. It handles one input,
-//! drains all outputs, and then waits. It sends no command before the preceding outputs are
-//! handled. It sends `Start` only when no write of an earlier incarnation is in flight on the
-//! node's nexuses. See [`crate::arbitration::faults`] for the fault model and
+//! Each node runs the shipped `Control`, so the world only plays its threads. It starts a process
+//! only when no write of an earlier one is in flight on the node's nexuses, unless it tells the
+//! machine of them. See [`crate::arbitration::faults`] for the fault model and
 //! [`crate::arbitration::checkers`] for the properties.
 
 mod actions;
+mod arbiter;
 mod beliefs;
 mod commands;
+mod keeper;
+mod lapses;
+mod operator;
 mod stalls;
+mod storage_network;
 pub(super) mod tenancies;
+#[cfg(test)]
+mod tests;
 mod watch;
 mod writes;
 
-use crate::arbitration::checkers::{Checkers, Property};
+use crate::arbitration::checkers::{Checkers, survival::Survival};
 use crate::arbitration::counts::Counts;
 use crate::arbitration::disk::{Disk, Nexus};
 use crate::arbitration::faults::{Chances, FaultKind};
@@ -36,9 +47,12 @@ use crate::arbitration::words::ms;
 use crate::clock::Clock;
 use crate::phases::Suffering;
 use crate::rng::Rng;
+use crate::san::Array;
 use crate::schedule::Schedule;
 use quorum_core::Instant;
-use quorum_core::arbitration::{CommandId, Config, Input, Mode, Output, ParkedMark, Stage};
+use quorum_core::arbitration::internal::{Message, Request};
+use quorum_core::arbitration::{Config, Mode, ParkedMark, PathId};
+use quorum_core::tenancy::internal::FreezeInput;
 use scsi::logical_unit::Behaviour;
 use scsi::reservation::{Key, Verb};
 use std::time::Duration;
@@ -102,7 +116,15 @@ pub struct World {
     held_at: Instant,
     /// When a foreign initiator disabled APTPL.
     aptpl_off_since: Option<Instant>,
-    outputs: Vec<Output>,
+    /// Whether a CLEAR or a power loss has ever removed all registrations.
+    was_ever_cleared: bool,
+    /// Whether this is a [SAN world](crate::arbitration::san_run). Its processes end with their
+    /// term and start again, and its hosts queue their writes.
+    pub(crate) is_san: bool,
+    array: Array,
+    survival: Survival,
+    /// Number of commands and leaders that have started.
+    services: u64,
 }
 
 /// The moment at which the disk became open.
@@ -139,8 +161,25 @@ enum Step {
     Reply {
         node: u8,
         life: u32,
-        input: Input,
+        message: Message,
     },
+    /// The keeper reports that it has frozen or thawed the command, or with `None`, ended it.
+    Keeper {
+        node: u8,
+        life: u32,
+        report: Option<FreezeInput>,
+    },
+    /// Starts a process, unless the node has had another since `life`.
+    Again {
+        node: u8,
+        life: u32,
+    },
+    /// A visiting machine is switched off.
+    VisitEnds {
+        node: u8,
+    },
+    /// The service that was promised to survive a pause must be running by now.
+    PromiseDue,
     Feed {
         node: u8,
         life: u32,
@@ -187,7 +226,7 @@ struct ArrivingCommand {
     node: u8,
     incarnation: u32,
     nexus: Nexus,
-    id: CommandId,
+    path: PathId,
     verb: Verb,
     sent_at: Instant,
     reply_at: Option<Instant>,
@@ -248,7 +287,11 @@ impl World {
             opened_since_held: false,
             held_at: Instant::ZERO,
             aptpl_off_since: None,
-            outputs: Vec::new(),
+            was_ever_cleared: false,
+            is_san: false,
+            array: Array::default(),
+            survival: Survival::default(),
+            services: 0,
         }
     }
 
@@ -375,24 +418,32 @@ impl World {
     fn execute_step(&mut self, step: Step) {
         match step {
             Step::Effect(effect) => self.apply_arriving_command(effect),
-            Step::Reply { node, life, input } => {
-                let index = self.index_of(node);
-                if self.nodes[index].incarnation == life {
-                    self.deliver_input(index, input);
+            Step::Reply {
+                node,
+                life,
+                message,
+            } => {
+                if let Some(index) = self.process(node, life) {
+                    self.deliver(index, message);
                 }
             }
             Step::Feed { node, life } => {
-                let index = self.index_of(node);
-                if self.nodes[index].incarnation == life {
-                    if !self.nodes[index].hungry {
-                        self.deliver_input(index, Input::Fed);
-                    }
-                    if self.tick_tenancy_or_exit(index) {
-                        return self.kill(node);
-                    }
-                    self.schedule(self.rhythm.feed, Step::Feed { node, life });
+                if let Some(index) = self.process(node, life) {
+                    self.feed(index);
                 }
             }
+            Step::Keeper { node, life, report } => {
+                if let Some(index) = self.process(node, life) {
+                    self.on_keeper_report(index, report);
+                }
+            }
+            Step::Again { node, life } => {
+                if let Some(index) = self.process(node, life) {
+                    self.start_again(index);
+                }
+            }
+            Step::VisitEnds { node } => self.end_visit(node),
+            Step::PromiseDue => self.check_promise(),
             Step::WriteArrives { token } => self.on_write_arrived(token),
             Step::WriteLands { token } => self.apply_write(token),
             Step::WriteEnds { token, landed } => self.deliver_write_result(token, landed),
@@ -419,127 +470,33 @@ impl World {
         }
     }
 
+    /// Returns the index of a node, unless its process `life` has been replaced.
+    fn process(&self, number: u8, life: u32) -> Option<usize> {
+        Some(self.index_of(number)).filter(|index| self.nodes[*index].incarnation == life)
+    }
+
+    /// Runs one turn of the application's loop, which feeds the arbiter and ticks the tenancy.
+    fn feed(&mut self, index: usize) {
+        let node = &mut self.nodes[index];
+        if !node.hungry && !node.paused {
+            node.fed_at = node.clock.to_local_time(self.now);
+            let fed = Request::Fed(node.fed_at);
+            self.request(index, fed);
+        }
+        if self.tick_tenancy_or_exit(index) {
+            return self.exit(index);
+        }
+        let node = &self.nodes[index];
+        let (node, life) = (node.number, node.incarnation);
+        self.schedule(self.rhythm.feed, Step::Feed { node, life });
+    }
+
     // -------------------------------------------------------------- machines
 
     fn tick(&mut self, index: usize) {
         self.notice_lateness(index);
-        // Clear the timer that fired. The state machine sets the next timer.
-        self.nodes[index].timer = None;
-        self.deliver_input(index, Input::Tick);
+        self.run_arbiter(index);
         self.draw_lateness(index);
-    }
-
-    /// Delivers an input to a node, or queues it while the node is paused.
-    fn deliver_input(&mut self, index: usize, input: Input) {
-        if !self.nodes[index].paused {
-            self.notice_lateness(index);
-        }
-        // Handling the stall report may have paused the node.
-        if let Some(input) = self.nodes[index].receive(input) {
-            self.handle_input(index, input);
-        }
-    }
-
-    /// Passes one input to the machine and handles all its outputs.
-    fn handle_input(&mut self, index: usize, input: Input) {
-        let now = self.now;
-        self.watch_input(index, &input);
-        let node = &mut self.nodes[index];
-        let shows = node.clock.to_local_time(now);
-        let Some(machine) = &node.machine else {
-            return;
-        };
-        self.counts.inputs += 1;
-        let from = machine.stage();
-        let trial = self
-            .trials
-            .as_mut()
-            .and_then(|trials| trials.sample(from, &input))
-            .map(|()| (machine.clone(), input.clone()));
-        let owns = matches!(from, Stage::Held | Stage::Owner);
-        let answer = (owns && matches!(input, Input::Answer { .. })).then(|| input.clone());
-        let mut outputs = std::mem::take(&mut self.outputs);
-        node.handle(now, input, &mut outputs);
-        let Some(machine) = &node.machine else {
-            return;
-        };
-        let to = machine.stage();
-        if let Some((before, input)) = trial {
-            self.trials.iter_mut().for_each(|trials| {
-                trials.try_each_guard(&before, shows, &input, machine, &outputs, &mut self.counts);
-            });
-        }
-        if from != to {
-            self.counts.count_transition(node.config.mode, from, to);
-        }
-        self.watch_outputs(index, from, to, &outputs);
-        if owns && matches!(to, Stage::Held | Stage::Owner) {
-            self.watch_owner(index, answer.as_ref().unwrap_or(&Input::Tick));
-        }
-        self.maybe_stall(index, &outputs);
-        for output in outputs.drain(..) {
-            self.handle_output(index, output);
-        }
-        self.outputs = outputs;
-        self.after_input(index);
-    }
-
-    fn after_input(&mut self, index: usize) {
-        let node = &self.nodes[index];
-        let Some(machine) = &node.machine else {
-            return;
-        };
-        let owns = matches!(machine.stage(), Stage::Held | Stage::Owner);
-        let found = self.checkers.self_stop.after_input(
-            node.number,
-            owns,
-            node.clock.to_local_time(self.now),
-            node.proved_until,
-        );
-        self.checkers.record_if_violated(Property::SelfStop, found);
-    }
-
-    fn handle_output(&mut self, index: usize, output: Output) {
-        match output {
-            Output::Perform {
-                id,
-                path,
-                verb,
-                bound,
-            } => self.send(index, id, path, verb, bound),
-            Output::ReadMark { id } => {
-                let mark = self
-                    .log
-                    .as_ref()
-                    .map_or(self.mark, QuorumLog::read_parked_mark);
-                let trip = self.nodes[index].round_trip;
-                self.reply(index, trip, Input::Mark { id, mark });
-            }
-            Output::ReadEpoch { id } => {
-                // The epoch was claimed under the term's old key, from before the power loss.
-                let node = &self.nodes[index];
-                let epoch = self.log.as_ref().map_or(self.epoch, QuorumLog::claimed_by);
-                let still_ours = epoch.is_some() && epoch == node.key;
-                let trip = node.round_trip;
-                self.reply(index, trip, Input::Epoch { id, still_ours });
-            }
-            Output::NeedSerials => {
-                let serials = self.nodes[index].allocate_serials();
-                self.reply(index, Duration::from_millis(1), Input::Serials { serials });
-            }
-            Output::ProvedUntil(until) => self.on_ownership_proved(index, until),
-            Output::Event(event) => self.record_event(index, &event),
-        }
-    }
-
-    fn reply(&mut self, index: usize, after: Duration, input: Input) {
-        let node = &self.nodes[index];
-        let reply = Step::Reply {
-            node: node.number,
-            life: node.incarnation,
-            input,
-        };
-        self.schedule(after, reply);
     }
 
     /// Appends a line to the timeline.
@@ -559,6 +516,7 @@ impl World {
     /// Counts and traces a fault.
     fn count_and_trace_fault(&mut self, kind: FaultKind, about: impl FnOnce() -> String) {
         self.counts.count_fault(kind);
+        self.survival.on_fault(self.now);
         self.trace_detail(|| format!("!! {}: {}", kind.name(), about()));
     }
 

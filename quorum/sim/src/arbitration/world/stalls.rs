@@ -11,7 +11,8 @@
 
 use super::{Step, World};
 use crate::arbitration::faults::FaultKind;
-use quorum_core::arbitration::{Arbitration, Input, Output, Stage};
+use quorum_core::arbitration::internal::Message;
+use quorum_core::arbitration::{Output, Stage};
 use std::time::Duration;
 
 impl World {
@@ -57,8 +58,8 @@ impl World {
         self.pause_for(number, span);
     }
 
-    /// Resumes a node. It sends its unsent commands, and then handles the stall report, its timers
-    /// and its queued inputs, in that order.
+    /// Resumes a node. It sends its unsent commands, checks its clocks, and handles what has
+    /// arrived.
     pub fn resume(&mut self, number: u8) {
         let now = self.now;
         let index = self.index_of(number);
@@ -68,7 +69,7 @@ impl World {
         let mut noticed = self.detects_pause(index);
         let node = &mut self.nodes[index];
         let clock_stopped = !node.clock.runs();
-        let arrived = node.resume_process(now);
+        node.resume_process(now);
         node.resumed_at = node.clock.to_local_time(now);
         if clock_stopped {
             node.clock_resumed_at = Some(node.resumed_at);
@@ -81,14 +82,11 @@ impl World {
         for held in unsent {
             self.send_now(index, held);
         }
-        self.flush_tenancy_inputs(index);
         if noticed {
             self.report_stall(index);
         }
-        self.deliver_input(index, Input::Tick);
-        for input in arrived {
-            self.deliver_input(index, input);
-        }
+        self.flush_tenancy_inputs(index);
+        self.run_arbiter(index);
     }
 
     /// Returns whether a resuming node's driver detects that its thread missed a deadline. A thread
@@ -98,9 +96,7 @@ impl World {
         let shows = node.clock.to_local_time(self.now);
         let before = node.paused_at;
         let due = if node.unsent.is_empty() {
-            let machine = node.machine.as_ref().and_then(Arbitration::next_deadline);
-            let commands = node.outstanding.iter().map(|out| out.given_up_at);
-            machine.into_iter().chain(commands).min()
+            node.next_deadline()
         } else {
             Some(before)
         };
@@ -114,17 +110,20 @@ impl World {
         if node.timer.is_some_and(|due| self.now > due + lateness) {
             let number = node.number;
             self.checkers.live_owner.on_node_fault(self.now, number);
+            self.nodes[index].timer = None;
             self.report_stall(index);
         }
     }
 
-    /// Reports a stall to the machine.
+    /// Tells the arbiter of a stall, which it handles when it runs next.
     fn report_stall(&mut self, index: usize) {
         let machine = self.nodes[index].machine.as_ref();
         if machine.is_some_and(|machine| matches!(machine.stage(), Stage::Held | Stage::Owner)) {
             self.counts.stalls += 1;
         }
-        self.handle_input(index, Input::Stalled);
+        let node = &mut self.nodes[index];
+        let (at, has_stalled) = (node.clock.to_local_time(self.now), true);
+        node.post(self.now, Message::ClocksChecked { at, has_stalled });
     }
 
     /// Draws the next timer's lateness, which occasionally exceeds the allowed limit.

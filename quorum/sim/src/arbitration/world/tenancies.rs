@@ -6,19 +6,46 @@
 //! proof of ownership has expired and the stop time has passed.
 
 use super::World;
-use crate::arbitration::node::Belief;
+use crate::arbitration::node::{Belief, Program};
 use quorum_core::Machine as _;
-use quorum_core::arbitration::{self, Arbitration, Config, Stage};
+use quorum_core::arbitration::internal::Request;
+use quorum_core::arbitration::{Config, Mode};
 use quorum_core::internal::outputs::TenancyOutput;
-use quorum_core::tenancy::internal::Setup;
+use quorum_core::tenancy::internal::{
+    Batch, FreezeInput, Setup, handle_freeze, pause_after, poll_freeze, write_failed,
+    write_succeeded,
+};
 use quorum_core::tenancy::{DiskAccessRight, Input, LogPlace, Output, Phase, Tenancy};
+use quorum_core::times::Times;
 use std::time::Duration;
+
+/// Anything that a driver tells its `Tenancy`.
+#[derive(Clone, Debug)]
+pub(super) enum Report {
+    Input(Input),
+    Freeze(FreezeInput),
+    WriteFailed,
+    WriteSucceeded,
+}
+
+/// The command of `arbitrate`, or the leader of an election.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Service {
+    /// A number that no other service of the world has.
+    pub(super) id: u64,
+    pub(super) is_frozen: bool,
+}
 
 /// A node's `Tenancy` machine and its pending actions.
 pub(crate) struct Tenant {
     tenancy: Tenancy,
     /// The inputs that arrived while the process was paused.
-    queued_inputs: Vec<Input>,
+    queued_inputs: Vec<Report>,
+    /// The number of the arbiter's term, which increases when that resumes after a pause.
+    term: u64,
+    pub(super) service: Option<Service>,
+    /// The records of an election's leader that are not acknowledged yet.
+    pub(super) batch: Batch<u64>,
     /// Whether the next write claims the epoch.
     pub(super) must_claim: bool,
     /// Whether the command exits as soon as it has no writes in flight.
@@ -42,9 +69,9 @@ enum FinalAction {
 
 impl Tenant {
     /// Creates the initial state.
-    pub(crate) fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Config, program: &Program) -> Self {
         let setup = Setup {
-            command: true,
+            command: !program.is_election,
             errand: false,
             mounts: false,
             log: config.policy.has_log.then_some(LogPlace::OnTheDisk),
@@ -52,11 +79,14 @@ impl Tenant {
             grace: Duration::ZERO,
             stop_time: config.times.stop_time,
             wait_until: None,
-            freeze_for: None,
+            freeze_for: program.freeze_for,
         };
         Self {
             tenancy: setup.build(),
             queued_inputs: Vec::new(),
+            term: 1,
+            service: None,
+            batch: Batch::default(),
             must_claim: false,
             is_exiting: false,
             final_action: None,
@@ -73,66 +103,86 @@ impl Tenant {
     /// Returns whether the node may write. A node that has begun to claim the log may always finish
     /// doing so.
     pub(crate) fn allows_writes(&self) -> bool {
-        self.must_claim || !self.is_leaving()
+        let is_frozen = self.service.is_some_and(|service| service.is_frozen);
+        self.must_claim || !self.is_leaving() && !is_frozen
+    }
+
+    /// Returns whether an operator has stopped the node.
+    pub(super) const fn is_stopped(&self) -> bool {
+        self.stop_requested
+    }
+
+    /// Returns how long the node waits before it contends again.
+    pub(super) fn pause(&self, times: &Times) -> Duration {
+        pause_after(&self.tenancy, times)
     }
 }
 
 impl World {
     /// Passes an input to a node's `Tenancy` and applies the outputs.
     pub(super) fn send_to_tenancy(&mut self, index: usize, input: Input) {
+        self.report_to_tenancy(index, Report::Input(input));
+    }
+
+    pub(super) fn report_to_tenancy(&mut self, index: usize, report: Report) {
         if self.nodes[index].paused {
-            return self.nodes[index].tenant.queued_inputs.push(input);
+            return self.nodes[index].tenant.queued_inputs.push(report);
         }
         let right = self.right_to_disk(index);
         let node = &mut self.nodes[index];
         let shows = node.clock.to_local_time(self.now);
-        let tenancy = &mut node.tenant.tenancy;
+        let (tenant, term) = (&mut node.tenant, node.latest_term.count.max(1));
+        let tenancy = &mut tenant.tenancy;
         tenancy.set_access_right(right);
-        tenancy.handle(shows, input);
+        if std::mem::replace(&mut tenant.term, term) != term {
+            handle_freeze(tenancy, shows, FreezeInput::Resumed);
+        }
+        match report {
+            Report::Input(input) => tenancy.handle(shows, input),
+            Report::Freeze(input) => handle_freeze(tenancy, shows, input),
+            Report::WriteFailed => write_failed(tenancy, shows),
+            Report::WriteSucceeded => write_succeeded(tenancy),
+        }
         let outputs: Vec<Output> = tenancy.drain().collect();
         for output in outputs {
             self.apply_tenancy_output(index, &output);
+        }
+        while let Some(output) = poll_freeze(&mut self.nodes[index].tenant.tenancy) {
+            self.apply_freeze_output(index, output);
         }
     }
 
     /// Delivers the inputs that arrived while the process was paused.
     pub(super) fn flush_tenancy_inputs(&mut self, index: usize) {
-        for input in std::mem::take(&mut self.nodes[index].tenant.queued_inputs) {
-            self.send_to_tenancy(index, input);
+        for report in std::mem::take(&mut self.nodes[index].tenant.queued_inputs) {
+            self.report_to_tenancy(index, report);
         }
     }
 
-    /// Ticks a node's `Tenancy`. Returns true if the process exits because an operation hangs.
+    /// Ticks a node's `Tenancy`. Returns true if the process exits.
     pub(super) fn tick_tenancy_or_exit(&mut self, index: usize) -> bool {
         self.send_to_tenancy(index, Input::Tick);
         self.nodes[index].tenant.tenancy.is_over()
     }
 
-    /// Returns the node's permission to access the disk, as its driver would report it.
-    fn right_to_disk(&self, index: usize) -> DiskAccessRight {
+    /// Returns the node's permission to access the disk.
+    pub(super) fn right_to_disk(&self, index: usize) -> DiskAccessRight {
         let node = &self.nodes[index];
-        let proved_until = node.proved_until;
-        match node.machine.as_ref().map(Arbitration::stage) {
-            Some(Stage::Held | Stage::Owner)
-                if node.clock.to_local_time(self.now) < proved_until =>
-            {
-                DiskAccessRight::Proved {
-                    until: proved_until,
-                }
-            }
-            Some(Stage::RetakeRegistering | Stage::Retaking) => {
-                DiskAccessRight::Retaking { proved_until }
-            }
-            _ if node.belief != Belief::Nothing => DiskAccessRight::Over { proved_until },
-            _ => DiskAccessRight::NoTerm,
-        }
+        let shows = node.clock.to_local_time(self.now);
+        let term = node.latest_term.state;
+        term.map_or(DiskAccessRight::NoTerm, |term| term.access_right(shows))
     }
 
     fn apply_tenancy_output(&mut self, index: usize, output: &Output) {
+        let is_election = self.nodes[index].program.is_election;
         let tenant = &mut self.nodes[index].tenant;
         match output.clone().into() {
             TenancyOutput::ClaimLog => tenant.must_claim = true,
-            TenancyOutput::Start => self.start_command(index),
+            TenancyOutput::Start => self.start_service(index),
+            TenancyOutput::Enter(Phase::Owning) if is_election => self.start_service(index),
+            TenancyOutput::Enter(_) if is_election => tenant.service = None,
+            TenancyOutput::Fence => self.fence_command(index),
+            TenancyOutput::KillKeeper => self.end_command_soon(index),
             TenancyOutput::Stop | TenancyOutput::Kill => {
                 tenant.is_exiting = true;
                 self.continue_if_drained(index);
@@ -140,11 +190,8 @@ impl World {
             TenancyOutput::Mark => self.queue_final_action(index, FinalAction::Mark),
             TenancyOutput::Park => self.queue_final_action(index, FinalAction::Park),
             TenancyOutput::Release => self.queue_final_action(index, FinalAction::Release),
-            // After a node loses the disk, the checkers assume that the keeper process stops the
-            // command in time. The other outputs only inform the operator.
+            // These only inform the operator.
             TenancyOutput::Enter(_)
-            | TenancyOutput::Fence
-            | TenancyOutput::KillKeeper
             | TenancyOutput::BlameLog
             | TenancyOutput::TellStopped { .. }
             | TenancyOutput::TellUnmounted { .. }
@@ -160,15 +207,6 @@ impl World {
             | TenancyOutput::StartErrand
             | TenancyOutput::DisarmWatchdog => {}
         }
-    }
-
-    fn start_command(&mut self, index: usize) {
-        let node = &self.nodes[index];
-        let (number, until) = (node.number, node.acts_until());
-        let fresh = self.has_trusted_clock(index);
-        let checker = &mut self.checkers.one_owner;
-        let found = checker.on_ownership_reported(self.now, number, until, fresh);
-        self.record_one_owner(number, found);
     }
 
     // -------------------------------------------------------------- shutdown
@@ -210,30 +248,32 @@ impl World {
         let number = node.number;
         if std::mem::take(&mut node.tenant.is_exiting) {
             self.checkers.one_owner.dies(number);
-            self.send_to_tenancy(index, Input::Ended { status: 0 });
+            self.on_command_ended(index);
         }
         match self.nodes[index].tenant.final_action.take() {
             None => {}
             Some(FinalAction::Mark) => self.send_mark(index),
             Some(FinalAction::Park) => {
-                self.leave(index, arbitration::Input::Park);
+                self.leave(index, Request::Park);
                 self.announce_hand_over(index);
             }
             Some(FinalAction::Release) => {
-                // An operator who requests a release knows that it leaves the disk unreserved.
-                self.opened_by_operator = true;
-                self.leave(index, arbitration::Input::Release);
+                // A disk that was opened by force looks free although a lost node may have writes,
+                // and a SCSI-2 reservation cannot be left behind.
+                self.opened_by_operator |= self.was_ever_cleared || self.mode() == Mode::Spc2;
+                let unresolved_write = self.nodes[index].lost_paths.first().copied();
+                self.leave(index, Request::Release { unresolved_write });
             }
         }
     }
 
     /// Hands the disk over or releases it, after the node's workload has stopped.
-    fn leave(&mut self, index: usize, action: arbitration::Input) {
+    fn leave(&mut self, index: usize, action: Request) {
         let node = &mut self.nodes[index];
         node.belief = Belief::Nothing;
         let number = node.number;
         self.checkers.one_owner.dies(number);
-        self.deliver_input(index, action);
+        self.request(index, action);
     }
 
     /// Sends the hand-over marker as an ordinary write. The hand-over is irrevocable, whether or
@@ -265,7 +305,7 @@ impl World {
         for index in 0..self.nodes.len() {
             let hears = index != parked && self.nodes[index].machine.is_some();
             if hears && self.rng.chance(500) {
-                self.deliver_input(index, arbitration::Input::HandedOver);
+                self.request(index, Request::HandedOver);
             }
         }
     }

@@ -5,8 +5,9 @@ use crate::arbitration::checkers::{Excuse, Property, terms};
 use crate::arbitration::disk::Nexus;
 use crate::arbitration::node::{Belief, PendingCommand};
 use quorum_core::Instant;
+use quorum_core::arbitration::internal::is_canary;
 use quorum_core::arbitration::{
-    Arbitration, BarrierKind, CommandId, Event, Input, Mode, Output, Stage, Stopped,
+    Arbitration, BarrierKind, CommandId, Event, Input, Mode, Output, PathId, Stage, Stopped,
 };
 use scsi::reservation::{Answer, AttentionKind, Exchange, Key, Reply, Verb};
 use std::time::Duration;
@@ -27,7 +28,7 @@ impl World {
             } => self.watch_answer(index, *id, *sent_at, exchange),
             Input::Mark { mark, .. } => node.seen.read_mark(*mark),
             Input::Epoch { still_ours, .. } => node.seen.read_epoch(*still_ours),
-            Input::Fed | Input::Start { .. } => node.fed_at = shows,
+            Input::Start { .. } => node.fed_at = shows,
             // Keep the time of the first release request. The request may be repeated after the
             // release has begun.
             Input::Release => {
@@ -44,7 +45,13 @@ impl World {
         let Some(place) = node.outstanding.iter().position(|out| out.id == id) else {
             return;
         };
-        let verb = node.outstanding.swap_remove(place).verb;
+        let PendingCommand { verb, path, .. } = node.outstanding.swap_remove(place);
+        if let (Verb::Register { existing, new, .. }, Answer::OutcomeUnknown(_)) =
+            (&verb, &exchange.answer)
+            && existing != new
+        {
+            node.lapse.unanswered.extend(new.map(|key| (key, path)));
+        }
         node.seen
             .answered(&node.config, shows, sent_at, &verb, exchange);
         let wins = node.machine.as_ref().map(Arbitration::stage) == Some(Stage::Winning);
@@ -83,9 +90,10 @@ impl World {
         self.record_for_node(index, Property::Takes, found);
         for output in outputs {
             match output {
-                Output::Perform {
-                    id, verb, bound, ..
-                } => self.watch_command(index, to, *id, verb, *bound),
+                Output::Perform { id, path, verb, .. } => {
+                    self.watch_canary(to, verb);
+                    self.watch_command(index, to, *id, *path, verb);
+                }
                 Output::Event(event) => self.watch_event(index, event),
                 Output::ProvedUntil(until) => self.nodes[index].reported_until = *until,
                 Output::ReadMark { .. } | Output::ReadEpoch { .. } | Output::NeedSerials => {}
@@ -161,20 +169,13 @@ impl World {
             && !self.queue.iter().any(of_this_node)
     }
 
-    fn watch_command(
-        &mut self,
-        index: usize,
-        to: Stage,
-        id: CommandId,
-        verb: &Verb,
-        bound: Duration,
-    ) {
+    fn watch_command(&mut self, index: usize, to: Stage, id: CommandId, path: PathId, verb: &Verb) {
         let shows = self.nodes[index].clock.to_local_time(self.now);
         let node = &mut self.nodes[index];
         node.outstanding.push(PendingCommand {
             id,
+            path,
             verb: verb.clone(),
-            given_up_at: shows + bound,
         });
         let config = &node.config;
         let (property, found) = match (to, verb) {
@@ -225,10 +226,13 @@ impl World {
                 self.record_for_node(index, Property::Takes, found);
             }
             Event::Lost {
-                again_at: Some(at), ..
+                again_at: Some(at),
+                holder,
             } => {
-                let order = u32::from(node.number.saturating_sub(1) % 16);
-                let copy = node.seen.lost_to_a_copy(node.config.cluster, &node.config);
+                let order = u32::from(node.config.node.0.saturating_sub(1) % 16);
+                // A node that has given up for lack of answers has lost to nobody.
+                let copy =
+                    holder.is_some() && node.seen.lost_to_a_copy(node.config.cluster, &node.config);
                 let turn = shows + times.rechallenge_interval * order;
                 let found = if *at < turn && !node.seen.is_parked() {
                     Err("has lost, and contends again before its turn".into())
@@ -359,7 +363,10 @@ impl World {
             node.fed_at,
             times.self_stop * 2 + times.defend_interval,
         );
-        self.record_for_node(index, Property::Terms, found);
+        // A lapsed term grants nothing, and `self_stop` checks that.
+        if node.program.freeze_for.is_none() || shows < node.proved_until {
+            self.record_for_node(index, Property::Terms, found);
+        }
         let node = &self.nodes[index];
         let Input::Answer {
             sent_at, exchange, ..
@@ -370,6 +377,10 @@ impl World {
         let Answer::Done(Reply::State(state)) = &exchange.answer else {
             return;
         };
+        // A twin's canary stands in for the key until the owner has put that back.
+        if state.registrations.iter().any(|one| is_canary(one.key)) {
+            return;
+        }
         let mine = node.key.is_some_and(|key| state.has_key(key));
         let held = state.reservation.is_none_or(|held| held.key == node.key);
         // If a response arrives after a pause or during another round, the next round checks its

@@ -6,8 +6,8 @@
 //! its registrations, a late REGISTER admitted the write, or the disk is hostile.
 
 use super::{Property, QuorumLog, World, Write};
-use quorum_core::arbitration::internal::{PathReport, report_path, writable_paths};
-use quorum_core::arbitration::{Input, PathId};
+use quorum_core::arbitration::PathId;
+use quorum_core::arbitration::internal::{Message, PathReport};
 
 impl World {
     pub(super) fn has_log_on_several_paths(&self, index: usize) -> bool {
@@ -16,8 +16,13 @@ impl World {
 
     /// Returns the paths on which the node's machine allows writes.
     pub(super) fn log_paths(&self, index: usize) -> Vec<usize> {
-        let paths = self.nodes[index].machine.iter().flat_map(writable_paths);
-        paths.map(|path| usize::from(path.0)).collect()
+        let paths = self.nodes[index].writable_paths.iter();
+        let mut paths: Vec<usize> = paths.map(|path| usize::from(path.0)).collect();
+        // The block layer leaves a failed path out while it has another.
+        if paths.iter().any(|path| self.is_reachable(index, *path)) {
+            paths.retain(|path| self.is_reachable(index, *path));
+        }
+        paths
     }
 
     /// Reports the paths that have lost a write or have drained since the last call. Returns
@@ -27,9 +32,9 @@ impl World {
             let is_lost = self.has_writes_of(nexus);
             let reported = &mut self.nodes[index].lost_paths;
             if is_lost && reported.insert(path) {
-                self.report_log_path(index, path, PathReport::WriteLost);
+                self.deliver(index, Message::Path(path, PathReport::WriteLost));
             } else if !is_lost && reported.remove(&path) {
-                self.report_log_path(index, path, PathReport::Drained);
+                self.deliver(index, Message::Path(path, PathReport::Drained));
             }
         }
         let node = &self.nodes[index];
@@ -40,16 +45,6 @@ impl World {
             write.is_overtaken |= write.node == node.number && write.term == node.term;
         }
         true
-    }
-
-    fn report_log_path(&mut self, index: usize, path: PathId, report: PathReport) {
-        let node = &mut self.nodes[index];
-        let shows = node.clock.to_local_time(self.now);
-        if let Some(machine) = &mut node.machine {
-            report_path(machine, shows, path, report);
-        }
-        // Handling an input also drains the outputs of the report.
-        self.deliver_input(index, Input::Tick);
     }
 
     /// Checks a write that lands in its own term. `is_excused` is whether an exception applies.

@@ -7,6 +7,8 @@
 //! acknowledges a record if the write returns GOOD while its proof of disk ownership is valid. Some
 //! simulations write the real log instead ([`crate::arbitration::log`]).
 
+mod election;
+mod host_queue;
 mod log_paths;
 
 use super::{Step, World};
@@ -16,8 +18,8 @@ use crate::arbitration::disk::{Admission, Nexus};
 use crate::arbitration::faults::{FaultKind, late_max_ms};
 use crate::arbitration::log::{LogOutcome, QuorumLog, WriteFault};
 use crate::arbitration::node::Belief;
-use quorum_core::arbitration::{Arbitration, Mode, ParkedMark, Stage};
-use quorum_core::tenancy::Input;
+use quorum_core::arbitration::{Mode, ParkedMark};
+use quorum_core::tenancy::{DiskAccessRight, Input};
 use scsi::reservation::Key;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,6 +33,8 @@ pub(super) struct Writes {
     late: BTreeMap<u64, (u64, Vec<u8>)>,
     /// The nexuses whose latest registration came from an abandoned command (persistent mode).
     registered_late: BTreeSet<Nexus>,
+    /// The machine that has last registered each nexus.
+    registered_by: BTreeMap<Nexus, u8>,
 }
 
 impl Writes {
@@ -80,6 +84,9 @@ impl World {
         if !self.may_write(index) {
             return;
         }
+        if self.nodes[index].program.is_election {
+            return self.write_as_leader(index);
+        }
         let node = &mut self.nodes[index];
         let claims = std::mem::take(&mut node.tenant.must_claim);
         let content = match node.key {
@@ -96,10 +103,7 @@ impl World {
     /// Returns whether a node may write. It may not write while it is retaking the disk, or after
     /// its proof of ownership has expired.
     pub(super) fn may_write(&self, index: usize) -> bool {
-        let node = &self.nodes[index];
-        let stage = node.machine.as_ref().map(Arbitration::stage);
-        let owns = matches!(stage, Some(Stage::Held | Stage::Owner));
-        owns && node.clock.to_local_time(self.now) < node.proved_until
+        matches!(self.right_to_disk(index), DiskAccessRight::Proved { .. })
     }
 
     /// Writes the hand-over marker in a simulation that does not use the real log.
@@ -130,13 +134,7 @@ impl World {
     fn write_log(&mut self, index: usize, claims: bool) {
         let number = self.nodes[index].number;
         let opens = claims || self.log.as_ref().is_some_and(|log| !log.is_open(number));
-        let must_wait = if self.has_log_on_several_paths(index) {
-            !self.prepare_log_paths(index)
-        } else {
-            // A device sends nothing while its last write is in flight.
-            opens && self.nodes[index].writes_out > 0
-        };
-        if must_wait {
+        if self.log_must_wait(index, opens) {
             self.nodes[index].tenant.must_claim = true;
             return;
         }
@@ -174,6 +172,16 @@ impl World {
         }
     }
 
+    /// Returns whether the log has no path on which it may write. `opens` is whether it is claimed.
+    fn log_must_wait(&mut self, index: usize, opens: bool) -> bool {
+        if self.has_log_on_several_paths(index) {
+            !self.prepare_log_paths(index)
+        } else {
+            // A device sends nothing while its last write is in flight.
+            opens && self.nodes[index].writes_out > 0
+        }
+    }
+
     /// Probes the disk with one real write, whose result decides whether the log's writes are
     /// admitted at this instant.
     fn begin_log_write(&mut self, index: usize) -> (u64, bool) {
@@ -190,7 +198,8 @@ impl World {
             admitted_by_operator: false,
             is_overtaken: false,
         };
-        let reachable = node.path_up[path] && self.now >= self.outage_until;
+        let reachable =
+            node.path_up[path] && self.now >= self.outage_until && self.is_reachable(index, path);
         self.record_issued_write(token, &write, index);
         let open = self.disk.is_open();
         let accepted = reachable
@@ -259,6 +268,8 @@ impl World {
 
     fn check_landed(&mut self, token: u64, write: &Write) -> Landed {
         let is_excused = self.checkers.deposed_writes.is_excused(token);
+        let registrant = self.writes.registered_by.get(&write.nexus);
+        let is_let_in_by_another = registrant.is_some_and(|machine| *machine != write.node);
         let landed = match self.checkers.deposed_writes.landed(token) {
             Ok(landed) => {
                 match landed {
@@ -268,6 +279,10 @@ impl World {
                     Landed::Unbarred => self.counts.count_excuse(Excuse::UnbarredWrite),
                 }
                 landed
+            }
+            Err(_) if is_let_in_by_another => {
+                self.counts.count_excuse(Excuse::SharedNexus);
+                Landed::Unbarred
             }
             Err(what) => {
                 let found = Err(format!("n{}: {what}", write.node));
@@ -357,6 +372,9 @@ impl World {
     }
 
     pub(super) fn on_write_arrived(&mut self, token: u64) {
+        if self.is_san && self.queue_in_host(token) {
+            return;
+        }
         let Some(write) = self.writes.in_flight.get(&token) else {
             return;
         };
@@ -366,11 +384,13 @@ impl World {
             return;
         }
         let open = self.disk.is_open();
-        let repeats = self.chances.repeat_write > 0 && self.rng.chance(self.chances.repeat_write);
+        // A SAN world's writes come from the kernel, which always repeats them after an attention.
+        let chance = self.chances.repeat_write;
+        let repeats = self.is_san || chance > 0 && self.rng.chance(chance);
         match self.disk.accept_write(nexus, token, repeats) {
             Admission::Refused => self.fail_write(token),
             Admission::Accepted { met_attentions } => {
-                if met_attentions {
+                if met_attentions && !self.is_san {
                     self.count_and_trace_fault(FaultKind::WriteRepeated, || format!("n{number}"));
                 }
                 self.on_write_accepted(token, open);
@@ -441,7 +461,7 @@ impl World {
             Content::Claim(_) | Content::Mark(_) => {}
             Content::Late => {
                 if let (Some(log), Some((offset, bytes))) =
-                    (&self.log, self.writes.late.remove(&token))
+                    (&mut self.log, self.writes.late.remove(&token))
                 {
                     log.apply_late_write(offset, &bytes);
                     self.counts.late_log_writes += 1;
@@ -459,12 +479,14 @@ impl World {
         self.trace_detail(|| format!("   a write of n{node} was exposed: {landed:?}"));
         let index = self.index_of(node);
         let config = &self.nodes[index].config;
-        let fenced = config.mode == Mode::Persistent && self.disk.keeps_through_power_loss();
+        // A SAN world never cuts the power of a disk that would forget its reservation.
+        let persists = self.is_san || self.disk.keeps_through_power_loss();
+        let fenced = config.mode == Mode::Persistent && persists;
         let opened = self.opened_by_operator || write.admitted_by_operator;
         if landed == Landed::Exposed && fenced && !opened && !self.is_hostile() {
             self.counts.exposed_with_aptpl += 1;
             let found = Err(format!(
-                "a write of n{node} was exposed in persistent mode with APTPL, and nobody cleared the disk"
+                "an old write of n{node} has reached an unreserved disk that nobody had cleared"
             ));
             self.checkers
                 .record_if_violated(Property::DeposedWrites, found);
@@ -517,7 +539,11 @@ impl World {
 
     /// Discards a nexus's writes in flight, as session reinstatement does.
     pub(super) fn drop_writes_of(&mut self, nexus: Nexus) {
-        for token in self.writes.tokens_from(nexus) {
+        self.drop_writes(self.writes.tokens_from(nexus));
+    }
+
+    fn drop_writes(&mut self, tokens: Vec<u64>) {
+        for token in tokens {
             self.checkers.deposed_writes.on_write_dropped(token);
             self.checkers.acknowledged.on_record_abandoned(token);
             self.disk.forget_write(token);
@@ -536,7 +562,8 @@ impl World {
 
     /// Records a registration of `nexus` in persistent mode. `late` means that the command had been
     /// abandoned.
-    pub(super) fn record_registration(&mut self, nexus: Nexus, late: bool) {
+    pub(super) fn record_registration(&mut self, machine: u8, nexus: Nexus, late: bool) {
+        self.writes.registered_by.insert(nexus, machine);
         if !late {
             self.writes.registered_late.remove(&nexus);
             return;
