@@ -40,6 +40,10 @@
 //! ([`FaultKind::OperatorClear`]). The disk follows the standard, LIO, tgt or hostile behaviour,
 //! and may lack LUN RESET, CLEAR TASK SET or PREEMPT AND ABORT.
 //!
+//! **The storage network** has further faults in SAN worlds (`crate::san`): paths that fail without
+//! a report to the machine, a host that queues writes without a limit, pauses of the array, slow
+//! changes, twins, and machines that share a nexus.
+//!
 //! **Operator requests** to park or release the disk are not faults, but are simulated too.
 //!
 //! # Excluded faults
@@ -92,8 +96,8 @@
 //! No write of a deposed owner lands ([`crate::arbitration::checkers::deposed_writes`]). Each
 //! exception is counted:
 //! * *Exposed*: the write was accepted while the disk had no holder, after a SCSI-2 reset or nexus
-//!   loss, a power loss without APTPL, a CLEAR, or an operator's RELEASE. `O` is paused; a reset
-//!   occurs; `O`'s write arrives; `C` reserves; the write lands. Under SCSI-2 this can also happen
+//!   loss, a power loss without APTPL, a CLEAR, or a RELEASE after one of those. `O` is paused; a
+//!   reset occurs; `O`'s write arrives; `C` reserves; the write lands. Under SCSI-2 this can also happen
 //!   before the next owner learns of its win, or after its barrier if it misses resets: `C` clears
 //!   the task set; a reset goes unnoticed; the write arrives; `C` reserves; the write lands. The
 //!   reset may also come between `C`'s first RESERVE and its barrier.
@@ -118,6 +122,8 @@
 //!   until it reads that it was deposed.
 //! * *Unbarred*: the winner reported that it had no barrier covering every earlier owner. It had
 //!   only the settle time, or a PREEMPT AND ABORT of one holder where no reset can be sent.
+//! * *Shared nexus*: another machine has registered the nexus of the write. A disk cannot tell
+//!   two machines on one nexus apart.
 //! * *Hostile disk*: its ABORT does not abort.
 //!
 //! There is one owner ([`crate::arbitration::checkers::one_owner`]):
@@ -136,6 +142,9 @@
 //! `crate::arbitration::log`): an earlier owner may write a record to an unreserved disk after the
 //! next owner has read the log. It may acknowledge that record if its proof of ownership has not
 //! expired. From then on, the simulator no longer checks the real log.
+//!
+//! A frozen command survives a pause (`checkers::survival`): not if a path lacks the key or every
+//! path has had a REGISTER without an answer, because nothing then shows that no rival has run.
 //!
 //! Takes and terms ([`crate::arbitration::checkers::takes`],
 //! [`crate::arbitration::checkers::terms`]) are not checked on the hostile disk. "Holds at `Held`"
