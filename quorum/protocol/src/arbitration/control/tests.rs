@@ -5,7 +5,7 @@ use super::super::{Arbitration, Config, Event, Input, Mode, NodeNumber, PathId, 
 use super::{Control, Message, Order, Request, Step, TermState, Terms, WriteAccess};
 use crate::Instant;
 use crate::times::{Profile, Times};
-use scsi::reservation::{Answer, Capabilities, Reply, Uncertainty, Unsent, Verb};
+use scsi::reservation::{Answer, Capabilities, PersistentState, Reply, Uncertainty, Unsent, Verb};
 use std::time::Duration;
 
 const TIMES: Times = Profile::Default.times(Mode::Spc2);
@@ -55,6 +55,7 @@ impl Bench {
     fn owning() -> Self {
         let mut bench = Self::new();
         while bench.term.0.is_none_or(|term| !term.is_owner) {
+            assert!(bench.orders.len() < 1000, "{:?}", &bench.orders[..60]);
             bench.send(Message::Request(Request::Fed(bench.now)));
             if bench.sent.is_some() {
                 bench.answer();
@@ -101,10 +102,10 @@ impl Bench {
     }
 
     fn answer(&mut self) {
-        let reply = if self.sent.take().unwrap() == Verb::ReadCapabilities {
-            Reply::Capabilities(Capabilities::default())
-        } else {
-            Reply::Good
+        let reply = match self.sent.take().unwrap() {
+            Verb::ReadCapabilities => Reply::Capabilities(Capabilities::default()),
+            Verb::ReadState => Reply::State(PersistentState::default()),
+            _ => Reply::Good,
         };
         self.send(Message::Returned {
             path: PathId(0),

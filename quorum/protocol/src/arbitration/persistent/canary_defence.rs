@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 pub(super) struct CanaryDefence {
     /// The generation at which each path last tried.
     tried_at: BTreeMap<PathId, u32>,
+    /// The path whose try follows another path's read, if the last one does.
+    stand_in: Option<PathId>,
     /// The last canary that was reported.
     reported: Option<Key>,
 }
@@ -42,11 +44,15 @@ impl Persistent {
         if !self.swaps_canary(verb) {
             return false;
         }
-        let is_performed = matches!(answer, Answer::Done(_) | Answer::Conflict { .. });
-        if !is_performed {
+        // A path that has not answered a read gets one try, or a dead one would block the round.
+        let is_stand_in = self.canary_defence.stand_in == Some(path);
+        let is_attention = matches!(answer, Answer::Attention(_));
+        let has_tried = matches!(answer, Answer::Done(_) | Answer::Conflict { .. })
+            || is_stand_in && !is_attention;
+        if !has_tried {
             self.canary_defence.tried_at.remove(&path);
         }
-        if is_performed || matches!(answer, Answer::Attention(_)) {
+        if has_tried || is_attention {
             self.restart_round();
         }
         true
@@ -71,16 +77,17 @@ impl Persistent {
             defence.tried_at.get(one) != Some(&generation) && !self.dispatch.is_busy(*one)
         };
         let mut candidates = [path].into_iter().chain(usable.iter().copied());
-        let Some(path) = candidates.find(is_untried) else {
+        let Some(sender) = candidates.find(is_untried) else {
             return usable.iter().any(|other| self.dispatch.is_busy(*other));
         };
-        defence.tried_at.insert(path, generation);
+        defence.tried_at.insert(sender, generation);
+        defence.stand_in = Some(sender).filter(|sender| *sender != path);
         let verb = Verb::Register {
             existing: Some(canary.key),
             new: self.key,
             options: self.register_options(),
         };
-        self.dispatch.perform(path, verb);
+        self.dispatch.perform(sender, verb);
         true
     }
 }

@@ -44,10 +44,11 @@
 use super::super::guards::Guard;
 use super::super::{CommandId, Input, KeyMarks, KeyParts, ParkedMark};
 use super::leave::AfterLeaving;
+use super::responses::refuses_abort;
 use super::win::TakeMethod;
 use super::{
     Answer, Event, Instant, Key, KeyOwner, NORMALIZED_NOW, Output, Persistent, PersistentState,
-    Phase, Refusal, Refused, Reservation, Stopped, Support, Verb, normalize_instant,
+    Phase, Refused, Reservation, Stopped, Support, Verb, normalize_instant,
 };
 use std::time::Duration;
 
@@ -660,7 +661,7 @@ impl Persistent {
                 self.on_race_lost(*holder, Some(registered_at));
             }
             Answer::Conflict { .. } | Answer::Attention(_) if !too_often => self.read_state(),
-            Answer::Unsupported | Answer::Refused(Refusal::Sense(_)) if abort => {
+            _ if abort && refuses_abort(answer) => {
                 self.abort_refused = true;
                 if self.capabilities.resets.lun == Support::No {
                     self.refuse(Refused::Unsupported(verb.name().into()));

@@ -262,13 +262,16 @@ impl Persistent {
 
     /// Reads the state on every free path, superseding the round's earlier reads.
     fn read_on_all_paths(&mut self) {
+        let witnesses = self.required_witnesses();
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
         let Some(round) = &mut owning.round else {
             return;
         };
-        let paths = self.paths.paths_for_defence(owning.key);
+        let mut paths = self.paths.paths_for_defence(owning.key);
+        // No other path can end the lapse, so a witness is asked even if it is suspect.
+        paths.extend(witnesses.into_iter().flatten());
         round.reads.clear();
         round.change = None;
         round.clean_at = None;
@@ -315,7 +318,10 @@ impl Persistent {
         if matches!(&self.phase, Phase::Owning(owning) if owning.fence.awaited == Some(id)) {
             self.on_fence_response(path, verb, &answer);
         } else {
-            if let Answer::Done(Reply::State(state)) = &answer {
+            // A fence would remove the key from the witnesses. A lapsed term writes nothing anyway.
+            if let Answer::Done(Reply::State(state)) = &answer
+                && self.required_witnesses().is_none()
+            {
                 self.fence_lost_writes(path, state);
             }
             self.apply_round_response(id, path, verb, sent_at, answer);
@@ -420,7 +426,10 @@ impl Persistent {
         match evaluate(state, key, kind) {
             // Each witness reads the state for itself.
             Verdict::Alone | Verdict::Others(_)
-                if witnesses.as_ref().is_some_and(|all| !all.contains(&path)) => {}
+                if witnesses.as_ref().is_some_and(|all| !all.contains(&path)) =>
+            {
+                self.wait_for_witness();
+            }
             Verdict::Alone | Verdict::Others(_) if must_test_key => {
                 if !changing && !self.dispatch.is_busy(path) {
                     self.send_change(path, self.reregister_verb(key));
@@ -474,12 +483,13 @@ impl Persistent {
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
+        let key = owning.key;
         owning.round = None;
         owning
             .term
             .record_clean_round(&mut self.dispatch, sent_at, now);
         self.attentions = Attentions::default();
-        self.end_lapse();
+        self.end_lapse(key);
         let proves_for_paths = self.path_up_at.is_none_or(|at| sent_at >= at)
             || !self.dispatch.is_enabled(Guard::JoinFollowsACleanRound);
         if proves_for_paths {

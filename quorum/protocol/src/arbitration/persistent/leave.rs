@@ -21,6 +21,7 @@
 //!   owner's in-flight writes could land.
 //! * A node that keeps the disk closed releases only a disk that it found free. Otherwise the
 //!   reservation that it replaced may have shut out a lost node, which nothing records.
+//! * Nor does it unregister a key under which it may hold the disk, which would release that too.
 //! * A loser or refused node that turns out to be the holder remains so, as if it had died, until
 //!   it contends again or is challenged.
 //! * A holder's registration is never removed before its reservation. The target would release the
@@ -234,9 +235,23 @@ impl Persistent {
             self.finish_leaving(true);
         } else if let Some(held) = held {
             self.leave_as_holder(path, held);
+        } else if self.must_stay_closed() && self.may_become_holder(state) {
+            self.finish_leaving(false);
         } else {
             self.unregister_next();
         }
+    }
+
+    fn must_stay_closed(&self) -> bool {
+        self.closure == Closure::Needed && self.stands(InternalGuard::DiskStaysClosed)
+    }
+
+    /// Returns whether an unanswered PREEMPT may still make this node the holder, or whether it
+    /// is the holder beside a twin with the same key.
+    fn may_become_holder(&self, state: &PersistentState) -> bool {
+        let holder = state.reservation.and_then(|held| held.key);
+        let is_pending = |(key, victim): (Key, Key)| state.has_key(key) && holder == Some(victim);
+        self.unanswered_take.is_some_and(is_pending) || holder.is_some() && holder == self.may_hold
     }
 
     fn leave_as_holder(&mut self, path: PathId, held: Reservation) {
@@ -248,8 +263,7 @@ impl Persistent {
         };
         let won = leaving.after.is_lost_race() && self.key == Some(key) && !self.key_may_vanish;
         let earned = self.reserved_deliberately(key);
-        let stays_closed =
-            self.closure == Closure::Needed && self.stands(InternalGuard::DiskStaysClosed);
+        let stays_closed = self.must_stay_closed();
         let Phase::Leaving(leaving) = &mut self.phase else {
             return;
         };

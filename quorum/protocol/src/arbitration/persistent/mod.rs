@@ -154,6 +154,8 @@ pub(crate) struct Persistent {
     /// Whether the host may still have writes from an earlier term.
     has_old_writes: bool,
     closure: leave::Closure,
+    /// This node's key and the holder's, in the last take whose outcome is unknown.
+    unanswered_take: Option<(Key, Key)>,
     guards: InternalGuards,
 }
 
@@ -232,6 +234,7 @@ impl Persistent {
             canary_defence: canary_defence::CanaryDefence::default(),
             has_old_writes,
             closure: leave::Closure::new(keeps_disk_closed),
+            unanswered_take: None,
             guards,
         };
         if let Some(marks) = marks {

@@ -36,6 +36,10 @@ pub(super) struct Pauses {
     is_key_accepted: bool,
     /// The paths that have shown the opposite.
     unregistered: BTreeSet<PathId>,
+    /// When the disk first answered, in this lapse, on a path that is no witness.
+    witness_awaited_since: Option<Instant>,
+    /// Whether no witness was responding at the last clean round.
+    are_witnesses_silent: bool,
     /// When any path last responded.
     responded_at: Option<Instant>,
     /// The paths that have failed a command since then.
@@ -51,6 +55,8 @@ pub(super) struct Pauses {
 impl Pauses {
     pub(super) fn normalize(&mut self, now: Instant) {
         self.responded_at = self.responded_at.map(|at| normalize_instant(at, now));
+        self.witness_awaited_since =
+            (self.witness_awaited_since).map(|at| normalize_instant(at, now));
         self.resumed_at = self.resumed_at.map(|at| normalize_instant(at, now));
     }
 }
@@ -109,7 +115,10 @@ impl Persistent {
     /// Returns whether the term would lapse if the disk paused now. A join that is in flight does
     /// not count, because it normally ends within a round trip.
     pub(crate) fn can_outlast_pause(&self) -> bool {
-        self.pauses.is_some() && self.key.is_none_or(|key| self.can_trust_key(key, None))
+        self.pauses
+            .as_ref()
+            .is_some_and(|it| !it.are_witnesses_silent)
+            && self.key.is_none_or(|key| self.can_trust_key(key, None))
     }
 
     fn can_trust_key(&self, key: Key, joining: Option<PathId>) -> bool {
@@ -157,11 +166,28 @@ impl Persistent {
         paths.iter().all(|path| pauses.unregistered.contains(path))
     }
 
+    /// Ends the term if the disk has been back for as long as challengers defer, but on no witness.
+    /// A new term is then the quickest way back to the service.
+    pub(super) fn wait_for_witness(&mut self) {
+        let now = self.dispatch.now;
+        let Some(pauses) = &mut self.pauses else {
+            return;
+        };
+        if now >= *pauses.witness_awaited_since.get_or_insert(now) + DEFERRAL {
+            self.end_term(now);
+        }
+    }
+
     /// Forgets the tests of the key, because a clean round has ended the lapse.
-    pub(super) fn end_lapse(&mut self) {
+    pub(super) fn end_lapse(&mut self, key: Key) {
+        let is_silent = |path: &PathId| self.paths.is_unresponsive(*path);
+        let are_silent = !self.returning_paths(key, None).is_empty()
+            && self.witnesses(key, None).iter().all(is_silent);
         if let Some(pauses) = &mut self.pauses {
             pauses.is_key_accepted = false;
             pauses.unregistered.clear();
+            pauses.witness_awaited_since = None;
+            pauses.are_witnesses_silent = are_silent;
         }
     }
 

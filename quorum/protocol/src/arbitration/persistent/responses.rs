@@ -11,6 +11,13 @@ use scsi::reservation::{
 /// The sense key of a target port or disk that is currently unavailable.
 const SENSE_KEY_NOT_READY: u8 = 2;
 
+/// Returns whether this answer to PREEMPT AND ABORT means that the disk lacks the command. A port
+/// that is not ready says nothing about that.
+pub(super) const fn refuses_abort(answer: &Answer) -> bool {
+    matches!(answer, Answer::Unsupported)
+        || matches!(answer, Answer::Refused(Refusal::Sense(why)) if why.key != SENSE_KEY_NOT_READY)
+}
+
 impl Persistent {
     pub(super) fn on_response(&mut self, id: CommandId, sent_at: Instant, exchange: Exchange) {
         let Some(sent) = self.dispatch.complete(id) else {
@@ -27,6 +34,11 @@ impl Persistent {
         if !self.swaps_canary(&sent.verb) {
             self.paths
                 .update_possible_keys(sent.path, &sent.verb, &exchange.answer);
+        }
+        if let (Phase::Challenge(_), Verb::Preempt { key, victim, .. }, Answer::OutcomeUnknown(_)) =
+            (&self.phase, &sent.verb, &exchange.answer)
+        {
+            self.unanswered_take = victim.map(|victim| (*key, victim));
         }
         self.report_failure(sent.path, &sent.verb, &exchange.answer);
         self.observe_key(sent.path, &sent.verb, &exchange.answer);

@@ -38,10 +38,11 @@ use super::super::{BarrierKind, Succession};
 use super::defence::Owning;
 use super::power_loss::Retake;
 use super::removals::{self, Removals};
+use super::responses::refuses_abort;
 use super::verdict::{Verdict, evaluate, keys_to_preempt};
 use super::{
     Answer, Attentions, Event, Instant, Key, KeyOwner, NORMALIZED_NOW, PathId, Persistent,
-    PersistentState, Phase, Refusal, Refused, Registration, Support, Verb,
+    PersistentState, Phase, Refused, Registration, Support, Verb,
 };
 use scsi::reservation::ResetScope;
 
@@ -565,10 +566,7 @@ impl Persistent {
                     self.on_key_swept(*victim);
                 }
             }
-            (
-                Verb::Preempt { abort: true, .. },
-                Answer::Unsupported | Answer::Refused(Refusal::Sense(_)),
-            ) => {
+            (Verb::Preempt { abort: true, .. }, _) if refuses_abort(answer) => {
                 self.abort_refused = true;
                 self.read_state();
             }

@@ -8,7 +8,7 @@ use crate::clock::Clock;
 use crate::phases::run_recovery_phase;
 use crate::san::{Breakage, Symptom, Visitor};
 use quorum_core::arbitration::internal::{InternalGuard as Guard, InternalGuards as Guards};
-use quorum_core::arbitration::{Config, Mode, NodeNumber};
+use quorum_core::arbitration::{Arbitration, Config, Mode, NodeNumber, Stage};
 use quorum_core::times::{Profile, Times};
 use scsi::logical_unit::Behaviour;
 use std::time::Duration;
@@ -157,6 +157,71 @@ fn term_that_began_with_a_silent_path_outlasts_a_pause(guards: Guards) -> bool {
     world.pause_array(Symptom::Hang, ms(3000));
     world.run(ms(6000));
     before.is_some() && world.running_service() == before
+}
+
+#[test]
+fn term_whose_witness_is_silent_says_so_and_does_not_stay_frozen() {
+    let mut world = idle_world(Disk::standard(), 2, Some(FREEZE_LIMIT), Guards::ALL_ON);
+    world.break_link(1, 1, Breakage::Silent, ms(4000));
+    start(&mut world, 1);
+    world.run(ms(12_000));
+    assert!(!world.nodes[0].lapse.is_unprotected);
+    world.break_link(1, 0, Breakage::Silent, FREEZE_LIMIT);
+    world.run(ms(1000));
+    assert!(world.nodes[0].lapse.is_unprotected);
+    world.extend_fault(ms(0));
+    world.pause_array(Symptom::Hang, ms(3000));
+    world.run(ms(17_000));
+    assert!(runs_on(&world, 1));
+    assert!(is_sound(&world));
+}
+
+/// The PREEMPT takes effect between the withdrawing node's read and its next command.
+#[test]
+fn withdrawal_after_an_unanswered_take_does_not_open_the_disk() {
+    for delay_us in (155_000..159_000).step_by(250) {
+        let mut world = freezing_world(Disk::standard(), 1, Guards::ALL_ON);
+        world.kill(1);
+        let late = Fault::Zombie(Duration::from_micros(delay_us));
+        world.nodes[1].faults = vec![("PREEMPT".into(), late)];
+        start(&mut world, 2);
+        run_until(&mut world, |world| world.nodes[1].faults.is_empty());
+        world.ask_to_release(2);
+        world.run(ms(200));
+        assert!(!world.disk.is_open(), "{delay_us} us");
+    }
+}
+
+#[test]
+fn owner_with_a_dead_path_outlasts_a_twin() {
+    for breakage in [Breakage::Down, Breakage::Silent, Breakage::Stuck] {
+        let mut world = freezing_world(Disk::standard(), 2, Guards::ALL_ON);
+        let before = world.running_service();
+        world.break_link(1, 1, breakage, FREEZE_LIMIT);
+        world.run(ms(1000));
+        world.visit(3, Visitor::TwinOnSameNexus, 1, ms(500));
+        world.run(ms(4000));
+        assert_eq!(world.running_service(), before, "{breakage:?}");
+    }
+}
+
+#[test]
+fn transition_during_a_take_does_not_count_as_a_missing_abort() {
+    let lacks = MissingFeatures {
+        reset: true,
+        ..MissingFeatures::default()
+    };
+    let disk = Disk::new(Behaviour::Standard, 1, lacks);
+    let mut world = freezing_world(disk, 2, Guards::ALL_ON);
+    world.kill(1);
+    start(&mut world, 2);
+    run_until(&mut world, |world| {
+        world.nodes[1].machine.as_ref().map(Arbitration::stage) == Some(Stage::Looking)
+    });
+    let process = world.nodes[1].incarnation;
+    world.break_link(2, 0, Breakage::Transition, ms(500));
+    run_until(&mut world, |world| runs_on(world, 2));
+    assert_eq!(world.nodes[1].incarnation, process);
 }
 
 /// A join and a sweep are delayed beyond the rival's whole term, and then restore the old state on

@@ -236,7 +236,7 @@ impl Paths {
     /// none of those responds. Any path can prove ownership, after which it can be registered.
     pub(super) fn paths_for_defence(&self, key: Key) -> Vec<PathId> {
         let paths = self.most_surely_registered(key);
-        let is_unresponsive = |path: &PathId| self.list[usize::from(path.0)].is_unresponsive;
+        let is_unresponsive = |path: &PathId| self.is_unresponsive(*path);
         if paths.is_empty() || !paths.iter().all(is_unresponsive) {
             return paths;
         }
@@ -279,6 +279,12 @@ impl Paths {
     pub(super) fn has_ruled_out(&self, path: PathId, key: Key) -> bool {
         let path = self.list.get(usize::from(path.0));
         path.is_some_and(|path| path.tried.contains(&Some(key)))
+    }
+
+    /// Returns whether the path's last read of the state has failed.
+    pub(super) fn is_unresponsive(&self, path: PathId) -> bool {
+        let path = self.list.get(usize::from(path.0));
+        path.is_some_and(|path| path.is_unresponsive)
     }
 
     pub(super) fn is_suspect(&self, path: PathId) -> bool {
