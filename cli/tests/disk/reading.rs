@@ -86,6 +86,7 @@ fn show_explains_who_is_registered_who_holds_and_what_a_preempt_would_do() {
     holder      node 3, which may have stopped: qctl leaves a disk reserved, because a host that lost it earlier may still have queued writes. The next node takes the disk as usual
     to free it  make sure that no host holds the disk or waits for it (`qctl disk held` on each), and that every host that has lost it is off, has rebooted, or has contended for it since; then run
                 qctl disk pr clear 'emu:q?nexus=a' --unregistered --yes
+    caution     this waits only 7 s for a live owner to react, and a key does not show its owner's timeouts: if the owner was started with --takeover, add --wait with the same duration
     effect of PREEMPT AND ABORT on 0xa700010203000007
       0xa700010203000007 at iqn.2026-01.invalid.emulated:b,i,0x800000000001>1 loses its registration, and its queued commands are aborted
       0xa700010203000007 loses its Write Exclusive, Registrants Only reservation
@@ -231,7 +232,8 @@ fn show_prints_json() {
           "no host holds the disk or waits for it (`qctl disk held` on each)",
           "every host that has lost it is off, has rebooted, or has contended for it since"
         ],
-        "command": "qctl disk pr clear 'emu:q?nexus=b' --yes"
+        "command": "qctl disk pr clear 'emu:q?nexus=b' --yes",
+        "caution": null
       },
       "content": {
         "found": [],

@@ -7,6 +7,11 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use std::io::{self, Write};
 
+/// The limit of `disk pr clear --unregistered`. A key has only a checksum of its owner's times.
+pub(crate) const WAIT_CAUTION: &str = "this waits only 7 s for a live owner to react, and a key does \
+    not show its owner's timeouts: if the owner was started with --takeover, add --wait with the \
+    same duration";
+
 /// How to free a disk that a `qctl` node holds. The disk does not show whether that node runs.
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Freeing {
@@ -16,6 +21,8 @@ pub(super) struct Freeing {
     checks: [&'static str; 2],
     /// The command that frees the disk from this host.
     command: String,
+    /// When `command` needs a longer wait; null if it does not wait.
+    caution: Option<&'static str>,
 }
 
 impl Freeing {
@@ -29,6 +36,7 @@ impl Freeing {
                 "every host that has lost it is off, has rebooted, or has contended for it since",
             ],
             command: pr::clear_command(session, reading),
+            caution: (!pr::is_certain_holder(session, reading)).then_some(WAIT_CAUTION),
         })
     }
 
@@ -44,6 +52,10 @@ impl Freeing {
             page,
             "to free it  make sure that {first}, and that {second}; then run"
         )?;
-        writeln!(page, "            {}", self.command)
+        writeln!(page, "            {}", self.command)?;
+        if let Some(caution) = self.caution {
+            writeln!(page, "caution     {caution}")?;
+        }
+        Ok(())
     }
 }

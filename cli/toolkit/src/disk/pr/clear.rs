@@ -236,8 +236,7 @@ impl Args {
 
 /// Returns the command that clears the disk from this host.
 pub(in crate::disk) fn clear_command(session: &Session, reading: &Reading) -> String {
-    let is_holder = |actor: Actor| reading.state.is_held_by(actor.key);
-    let option = if certain_actor(session, reading).is_some_and(is_holder) {
+    let option = if is_certain_holder(session, reading) {
         ""
     } else {
         " --unregistered"
@@ -249,6 +248,11 @@ pub(in crate::disk) fn clear_command(session: &Session, reading: &Reading) -> St
         "qctl disk pr clear {}{option}{wwid} --yes",
         quoted(session.name())
     )
+}
+
+/// Returns whether this host is known to hold the reservation, and so clears it without a wait.
+pub(in crate::disk) fn is_certain_holder(session: &Session, reading: &Reading) -> bool {
+    certain_actor(session, reading).is_some_and(|actor| reading.state.is_held_by(actor.key))
 }
 
 /// Returns a path of this host that is known to be registered.

@@ -16,7 +16,7 @@ pub(crate) mod results;
 mod script;
 mod unregister;
 
-pub(super) use clear::clear_command;
+pub(super) use clear::{clear_command, is_certain_holder};
 
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
