@@ -84,7 +84,7 @@ fn show_explains_who_is_registered_who_holds_and_what_a_preempt_would_do() {
       0xa                 iqn.2026-01.invalid.emulated:a,i,0x800000000001>1  this host, emu:q?nexus=a
       0xa700010203000007  iqn.2026-01.invalid.emulated:b,i,0x800000000001>1  holder  looks like qctl, node 3 of cluster 000102, serial 7
     holder      node 3, which may have stopped: qctl leaves a disk reserved, because a host that lost it earlier may still have queued writes. The next node takes the disk as usual
-    to free it  make sure that no host holds the disk or waits for it (`qctl disk held` on each), and that every host that has lost it is off, has rebooted, or has contended for it since; then run
+    to free it  make sure that qctl is stopped on every host and will not restart, and that no host has the disk mounted or has writes queued for it (the sure way is to reboot each while the disk is still reserved); then run
                 qctl disk pr clear 'emu:q?nexus=a' --unregistered --yes
     caution     this waits only 7 s for a live owner to react, and a key does not show its owner's timeouts: if the owner was started with --takeover, add --wait with the same duration
     effect of PREEMPT AND ABORT on 0xa700010203000007
@@ -229,8 +229,8 @@ fn show_prints_json() {
       "freeing": {
         "node": 3,
         "checks": [
-          "no host holds the disk or waits for it (`qctl disk held` on each)",
-          "every host that has lost it is off, has rebooted, or has contended for it since"
+          "qctl is stopped on every host and will not restart",
+          "no host has the disk mounted or has writes queued for it (the sure way is to reboot each while the disk is still reserved)"
         ],
         "command": "qctl disk pr clear 'emu:q?nexus=b' --yes",
         "caution": null

@@ -7,6 +7,14 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use std::io::{self, Write};
 
+/// What must hold before a disk is freed. `qctl disk held` proves neither: it lists no process that
+/// is between two attempts, and no mount of one that was killed.
+pub(crate) const CHECKS: [&str; 2] = [
+    "qctl is stopped on every host and will not restart",
+    "no host has the disk mounted or has writes queued for it (the sure way is to reboot each while \
+     the disk is still reserved)",
+];
+
 /// The limit of `disk pr clear --unregistered`. A key has only a checksum of its owner's times.
 pub(crate) const WAIT_CAUTION: &str = "this waits only 7 s for a live owner to react, and a key does \
     not show its owner's timeouts: if the owner was started with --takeover, add --wait with the \
@@ -31,10 +39,7 @@ impl Freeing {
         let holder = KeyParts::decode(reading.state.reservation?.key?)?;
         Some(Self {
             node: holder.node.0,
-            checks: [
-                "no host holds the disk or waits for it (`qctl disk held` on each)",
-                "every host that has lost it is off, has rebooted, or has contended for it since",
-            ],
+            checks: CHECKS,
             command: pr::clear_command(session, reading),
             caution: (!pr::is_certain_holder(session, reading)).then_some(WAIT_CAUTION),
         })

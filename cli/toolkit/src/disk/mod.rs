@@ -22,7 +22,7 @@ pub mod condition;
 mod contents;
 pub(crate) mod diff;
 pub mod exclusion;
-mod freeing;
+pub(crate) mod freeing;
 pub(crate) mod guard;
 pub(crate) mod hand_over;
 pub(crate) mod held;

@@ -16,6 +16,7 @@ use crate::common::exit::{Exit, Failure};
 use crate::common::output::{ERROR_STYLE, HEADING_STYLE, Report, WARNING_STYLE};
 use crate::common::words::quoted;
 use crate::compat;
+use crate::disk::freeing::{CHECKS, WAIT_CAUTION};
 use crate::disk::opening;
 use crate::disk::plan::{self, Consent};
 use crate::disk::superblock::cluster_suffix;
@@ -619,11 +620,13 @@ fn confirm(
         let message = format!("refusing to write to {name}: {refusal}");
         let next = if plan.place.is_unit {
             let disk = quoted(&name);
+            let [first, second] = CHECKS;
             format!(
-                "no option overrides this; qctl disk show {disk}   (who registered the keys, and what to check)\n\
-                 if you are sure that the disk is no longer in use, remove the keys:\n\
+                "no option overrides this; qctl disk show {disk}   (who registered the keys)\n\
+                 to remove the keys, make sure that no other software uses the disk, that {first}, and that {second}; then run\n\
                  qctl disk pr clear {disk} --unregistered --yes\n\
-                 or, if this host holds the reservation:\n\
+                 {WAIT_CAUTION}\n\
+                 only if it refuses because this host holds the reservation:\n\
                  qctl disk pr clear {disk} --yes"
             )
         } else {
