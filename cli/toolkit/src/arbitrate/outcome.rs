@@ -162,7 +162,8 @@ impl FinalState<'_> {
                 message,
                 format!(
                     "{hint}; use the same --cluster and --profile on every node, or take the disk from \
-                     its current user, or from one that has stopped, with --evict-foreign"
+                     its current user, or from one that has stopped, with --evict-foreign. Stop a live \
+                     owner first: one with slower timeouts keeps running for a while after it is evicted"
                 ),
             ),
             Refused::DuplicateNode { .. } => Failure::new(
