@@ -109,7 +109,8 @@ pub(crate) const fn describe_protection(is_active: bool) -> &'static str {
     }
     "a pause of the disk would stop the command despite --freeze-for: a REGISTER on one path got \
      no response, so this node could not prove that no other has held the disk. Repair the path; \
-     if the protection does not return then, run `qctl disk hand-over DISK`"
+     if the protection does not return then, make sure that another host is waiting for the disk, \
+     and run `qctl disk hand-over DISK`"
 }
 
 pub(super) fn key_suffix(key: Option<&str>) -> String {
