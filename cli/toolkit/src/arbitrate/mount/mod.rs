@@ -26,12 +26,13 @@ use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount};
 use nix::sys::statvfs::{FsFlags, fstatvfs};
 use quorum_arbiter::block::in_use;
+use quorum_arbiter::block::mounts::Table;
 use quorum_arbiter::block::shutdown;
 use quorum_arbiter::internal::conflict;
 use quorum_arbiter::internal::mount_calls::UnattachedMount;
 use quorum_arbiter::internal::pinned::{Pinned, unmount_at};
 use quorum_arbiter::keeper::Cgroup;
-use record::RecordFile;
+use record::{Position, RecordFile};
 use scsi::disk::Disk;
 use scsi::disk::internal::foreign_paths;
 use scsi::linux::{Roots, block_nodes};
@@ -216,6 +217,9 @@ impl Mount {
         }
         let mut tries = UNMOUNT_RETRIES;
         while let Some(target) = mounted_at.as_deref() {
+            if !self.is_still_mounted()? {
+                break;
+            }
             match unmount_at(target, MntFlags::empty()) {
                 Ok(()) | Err(NOT_MOUNTED_ERRNO | Errno::ENOENT) => break,
                 Err(Errno::EBUSY) if tries > 0 => {
@@ -258,6 +262,10 @@ impl Mount {
         let Some(target) = mounted_at.as_deref() else {
             return Ok(false);
         };
+        if !self.is_still_mounted()? {
+            self.forget(&mut mounted_at);
+            return Ok(false);
+        }
         let shut_down = self
             .open_root()
             .and_then(|root| Ok(shutdown::shut_down(&root)?));
@@ -267,6 +275,27 @@ impl Mount {
         }
         self.forget(&mut mounted_at);
         Ok(shut_down.is_ok())
+    }
+
+    /// Returns whether the mount still exists. For a leftover, its finder has checked that.
+    ///
+    /// # Errors
+    /// Fails if another mount covers it, because an unmount would remove that one instead.
+    fn is_still_mounted(&self) -> io::Result<bool> {
+        // An unrelated mount whose path is not UTF-8 must not prevent the unmount.
+        let table = Table::parse(&String::from_utf8_lossy(&fs::read("/proc/self/mountinfo")?));
+        let position = self
+            .record()
+            .as_ref()
+            .map(|it| it.position(&table, &self.source));
+        match position {
+            None | Some(Position::OnTop) => Ok(true),
+            Some(Position::Gone) => Ok(false),
+            Some(Position::Covered) => Err(io::Error::other(format!(
+                "another mount covers {}; unmount only that one, and start qctl arbitrate again",
+                self.target.display()
+            ))),
+        }
     }
 
     /// Flushes the file system after a pause of the disk.

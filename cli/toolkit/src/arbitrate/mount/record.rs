@@ -64,6 +64,39 @@ struct MountId {
     device: u64,
 }
 
+/// Where a recorded mount is now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Position {
+    /// No other mount hides it.
+    OnTop,
+    /// Its directory leads to another mount.
+    Covered,
+    /// It has been unmounted.
+    Gone,
+}
+
+impl MountId {
+    /// Finds the mount of `source`. The name identifies btrfs after its device has vanished.
+    fn position(&self, table: &Table, source: &Path) -> Position {
+        let Some(own) = table.iter().find(|it| {
+            it.id == self.id && (it.is_on(self.device) || Path::new(&it.source) == source)
+        }) else {
+            return Position::Gone;
+        };
+        // Propagation can list a copy of the mount at the same path, which does not cover it.
+        let last = table.at(&own.at);
+        if last.is_some_and(|it| it.file_system != own.file_system)
+            || table
+                .iter()
+                .any(|it| it.parent == own.id && it.at == own.at)
+        {
+            Position::Covered
+        } else {
+            Position::OnTop
+        }
+    }
+}
+
 #[derive(Serialize, Deserialize, Debug)]
 struct CgroupId {
     directory: PathBuf,
@@ -170,6 +203,11 @@ impl RecordFile {
         self.write()
     }
 
+    /// Returns where `table` has this process's mount of `source`.
+    pub(super) fn position(&self, table: &Table, source: &Path) -> Position {
+        self.record.mount.position(table, source)
+    }
+
     /// Removes the record of a mount that is gone.
     pub(super) fn remove(self) {
         let _the_next_start_tries_again = fs::remove_file(&self.path);
@@ -179,5 +217,41 @@ impl RecordFile {
     fn write(&self) -> io::Result<()> {
         self.file
             .write_all_at(&serde_json::to_vec(&self.record)?, 0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{MountId, Position, Table};
+    use std::path::Path;
+
+    #[test]
+    fn another_mount_in_the_same_place_is_not_the_recorded_one() {
+        let recorded = MountId {
+            id: 30,
+            unique_id: None,
+            device: libc::makedev(8, 17),
+        };
+        let own = "30 1 8:17 / /srv rw - ext4 /dev/none rw";
+        for (lines, expected) in [
+            ([own, ""], Position::OnTop),
+            (
+                [own, "31 2 8:17 / /srv rw - ext4 /dev/none rw"],
+                Position::OnTop,
+            ),
+            (
+                [own, "31 30 0:50 / /srv rw - tmpfs none rw"],
+                Position::Covered,
+            ),
+            (
+                [own, "31 30 8:17 /a /srv rw - ext4 /dev/none rw"],
+                Position::Covered,
+            ),
+            (["30 1 0:50 / /srv rw - tmpfs none rw", ""], Position::Gone),
+        ] {
+            let table = Table::parse(&lines.join("\n"));
+            let found = recorded.position(&table, Path::new("/dev/none"));
+            assert_eq!(found, expected, "{lines:?}");
+        }
     }
 }
