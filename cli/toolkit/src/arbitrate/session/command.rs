@@ -2,6 +2,7 @@
 
 use super::{Message, Session};
 use crate::arbitrate::record::What;
+use crate::common::clock::since_boot;
 use nix::unistd::Pid;
 use quorum_arbiter::keeper::{
     Cgroup, CommandUpdate, DEADLINE_EXPIRED_ERRNO, DeadlineAction, Job, Report, SpawnedChild,
@@ -10,6 +11,12 @@ use quorum_arbiter::keeper::{
 use quorum_protocol::tenancy::internal::FreezeInput;
 use quorum_protocol::tenancy::{Input, Phase};
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
+
+/// The name of the command's cgroup. It includes a time, because a cgroup can outlive its process,
+/// and a later process with the same ID must not share what the old record names.
+static CGROUP_NAME: LazyLock<String> =
+    LazyLock::new(|| format!("qctl-command-{}-{}", Pid::this(), since_boot().as_nanos()));
 
 impl Session<'_> {
     /// Starts the command under a keeper process, which tracks the proof of disk ownership. Returns
@@ -54,8 +61,7 @@ impl Session<'_> {
         if args.freeze_for.is_none() && args.mount.is_none() {
             return None;
         }
-        let name = format!("qctl-command-{}", Pid::this());
-        let cgroup = own_cgroup().and_then(|own| own.child(&name).ok());
+        let cgroup = own_cgroup().and_then(|own| own.child(&CGROUP_NAME).ok());
         if cgroup.is_none() && args.freeze_for.is_some() {
             self.print_remark(
                 "cannot create a cgroup, so the command will be frozen with SIGSTOP, which any \
