@@ -49,6 +49,9 @@ fn missing_or_foreign_log_fails_before_taking_the_disk() {
     assert_refused(&world, &[&missing], &[], 105, "qctl log create");
     assert!(!world.file("disk").exists());
     assert_refused(&world, &["--log=disk"], &[], 105, "qctl log create");
+    for log in [missing.as_str(), "--log=disk"] {
+        assert_refused(&world, &[log, "--cluster=beta"], &[], 105, "--cluster beta");
+    }
     let alpha = world.create_log_file("alpha");
     assert_refused(
         &world,

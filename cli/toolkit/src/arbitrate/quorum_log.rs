@@ -30,9 +30,9 @@ pub(super) enum LogLocation {
 
 impl LogLocation {
     /// Fails if the file or block device does not exist.
-    pub(super) fn ensure_exists(&self) -> Result<(), Failure> {
+    pub(super) fn ensure_exists(&self, cluster: &str) -> Result<(), Failure> {
         match self {
-            Self::Path(path) if !path.exists() => Err(missing_log_error(path)),
+            Self::Path(path) if !path.exists() => Err(missing_log_error(path, cluster)),
             Self::Path(_) | Self::Disk => Ok(()),
         }
     }
@@ -122,7 +122,14 @@ impl LogAccess {
             LogBackingStore::Lun(lun) => qlog::peek(&lun.reader()),
             LogBackingStore::Path(path) => match FileStorage::open(path) {
                 Ok(storage) => qlog::peek(&storage),
-                Err(error) => return Err(unusable_log_error(location, disk, &error.into())),
+                Err(error) => {
+                    return Err(unusable_log_error(
+                        location,
+                        disk,
+                        &self.cluster,
+                        &error.into(),
+                    ));
+                }
             },
         };
         let wanted = ExpectedCluster {
@@ -134,7 +141,7 @@ impl LogAccess {
             Err(error @ (OpenError::NotALog | OpenError::NewerFormat { .. })) => Err(error.into()),
             Err(_) => Ok(()),
         };
-        checked.map_err(|error| unusable_log_error(location, disk, &error))
+        checked.map_err(|error| unusable_log_error(location, disk, &self.cluster, &error))
     }
 
     /// Returns whether every write returned GOOD and only a read failed. If the hand-over mark was
@@ -252,20 +259,26 @@ impl Replay for ReplayCounter {
     }
 }
 
-fn missing_log_error(path: &Path) -> Failure {
+fn missing_log_error(path: &Path, cluster: &str) -> Failure {
     Failure::new(
         Exit::NoSuch,
         format!("--log: {} does not exist", path.display()),
         format!(
-            "qctl log create {} --size 64MiB; or --log disk, for a log on the disk itself",
-            quoted(path.display())
+            "qctl log create {} --size 64MiB --cluster {}; or --log disk, for a log on the disk itself",
+            quoted(path.display()),
+            quoted(cluster)
         ),
     )
 }
 
 /// Builds the error for an unusable log that prevented this node from taking the disk, or made it
 /// release the disk.
-pub(super) fn unusable_log_error(location: &LogLocation, disk: &str, error: &LogError) -> Failure {
+pub(super) fn unusable_log_error(
+    location: &LogLocation,
+    disk: &str,
+    cluster: &str,
+    error: &LogError,
+) -> Failure {
     let location = match location {
         LogLocation::Disk => disk.to_owned(),
         LogLocation::Path(path) => path.display().to_string(),
@@ -300,7 +313,11 @@ pub(super) fn unusable_log_error(location: &LogLocation, disk: &str, error: &Log
         LogError::Open(error) => match error {
             OpenError::NotALog => (
                 Exit::NoSuch,
-                format!("qctl log create {}", quoted(&location)),
+                format!(
+                    "qctl log create {} --cluster {}",
+                    quoted(&location),
+                    quoted(cluster)
+                ),
             ),
             OpenError::NewerFormat { .. } => (Exit::Unsupported, "use a newer qctl".to_owned()),
             OpenError::Read { .. }

@@ -65,7 +65,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     // Check the log first, because opening an emulated disk may create it. Files under --mount are
     // visible only once this node holds the disk.
     if let (Some(place), None) = (&args.log, &args.mount) {
-        place.ensure_exists()?;
+        place.ensure_exists(&args.cluster)?;
     }
     let to_mount = args.mount.as_ref().map(|mount| mount.source());
     let known = super::again::known_disk();

@@ -191,6 +191,7 @@ impl Session<'_> {
             self.history.failure = Some(quorum_log::unusable_log_error(
                 place,
                 &self.args.disk,
+                &self.args.cluster,
                 &error,
             ));
         }
