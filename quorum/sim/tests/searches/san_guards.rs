@@ -30,7 +30,7 @@ fn released_disk_admits_a_lost_nodes_writes() {
 #[test]
 fn transition_that_is_not_waited_for_stops_the_service() {
     let fault = "has not survived a pause";
-    assert_found(InternalGuard::TransitionIsRepeated, 187, fault);
+    assert_found(InternalGuard::TransitionIsRepeated, 116, fault);
 }
 
 #[test]
