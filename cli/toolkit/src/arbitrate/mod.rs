@@ -20,7 +20,7 @@ mod live_status;
 mod log_verifier;
 mod mount;
 mod outcome;
-pub(crate) mod phrases;
+mod phrases;
 mod printer;
 mod quorum_log;
 pub(crate) mod record;

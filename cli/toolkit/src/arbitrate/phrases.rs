@@ -102,17 +102,6 @@ pub(super) fn describe_barrier(by: &str) -> String {
     format!("any I/O queued by a previous owner {how}")
 }
 
-/// Says whether `--freeze-for` protects the command, and otherwise why not and what to do.
-pub(crate) const fn describe_protection(is_active: bool) -> &'static str {
-    if is_active {
-        return "--freeze-for protects the command from a pause of the disk";
-    }
-    "a pause of the disk would stop the command despite --freeze-for: a REGISTER on one path got \
-     no response, so this node could not prove that no other has held the disk. Repair the path; \
-     if the protection does not return then, make sure that another host is waiting for the disk, \
-     and run `qctl disk hand-over DISK`"
-}
-
 pub(super) fn key_suffix(key: Option<&str>) -> String {
     key.map(|key| format!(" (key {key})")).unwrap_or_default()
 }

@@ -4,7 +4,6 @@
 //! This command opens no disk and sends nothing to one. The data comes from this host's arbiters.
 
 use super::json;
-use crate::arbitrate::phrases::describe_protection;
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::{
@@ -207,6 +206,17 @@ impl Report for List {
 
 fn protection_warning(presence: &Presence) -> Option<&'static str> {
     presence.is_freezing_off.then(|| describe_protection(false))
+}
+
+/// Says whether `--freeze-for` protects the command, and otherwise why not and what to do.
+pub(crate) const fn describe_protection(is_active: bool) -> &'static str {
+    if is_active {
+        return "--freeze-for protects the command from a pause of the disk";
+    }
+    "a pause of the disk would stop the command despite --freeze-for: a REGISTER on one path got \
+     no response, so this node could not prove that no other has held the disk. Repair the path; \
+     if the protection does not return then, make sure that another host is waiting for the disk, \
+     and run `qctl disk hand-over DISK`"
 }
 
 /// Formats a list of node numbers.

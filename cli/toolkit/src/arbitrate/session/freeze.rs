@@ -1,8 +1,8 @@
 //! `--freeze-for`: connects the keeper's freezer and the arbiter's resumed terms to `Tenancy`.
 
 use super::{Message, Session};
-use crate::arbitrate::phrases::describe_protection;
 use crate::arbitrate::record::What;
+use crate::disk::held::describe_protection;
 use quorum_arbiter::arbiter::internal::{access_right_of, can_outlast_pause, end_term};
 use quorum_arbiter::arbiter::now;
 use quorum_protocol::tenancy::Input;
