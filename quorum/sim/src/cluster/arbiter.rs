@@ -83,9 +83,10 @@ impl Arbiter {
                 None => is_idle = true,
             }
             while let Some(order) = control.poll_order(&self.machine, term, now) {
-                match order {
-                    Order::SetWritablePaths(paths) => self.paths.writable = paths,
-                    order => orders.push(order),
+                if let Order::SetWritablePaths(paths) = order {
+                    self.paths.writable = paths;
+                } else {
+                    orders.push(order);
                 }
             }
         }

@@ -285,14 +285,15 @@ impl World {
         let proof = arbiter.term().filter(|term| !term.is_fenced(now));
         let proof = proof.map(|term| SlotEvent::Proved(term.last_proof()));
         for order in orders {
-            match order {
-                Order::Proved { extends_term, .. } => {
-                    if let Some(proof) = proof.clone().filter(|_| extends_term) {
-                        self.schedule_disk_update(number, slot, Duration::ZERO, proof);
-                    }
-                }
-                Order::Report(event) => self.handle_arbiter_event(client, slot, event),
-                order => self.serve_arbiter(client, order),
+            if let Order::Proved { extends_term, .. } = order
+                && let Some(proof) = proof.clone().filter(|_| extends_term)
+            {
+                self.schedule_disk_update(number, slot, Duration::ZERO, proof);
+            }
+            if let Order::Report(event) = order {
+                self.handle_arbiter_event(client, slot, event);
+            } else {
+                self.serve_arbiter(client, order);
             }
         }
     }

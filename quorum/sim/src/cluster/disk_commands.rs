@@ -78,8 +78,7 @@ impl Client {
 }
 
 impl World {
-    /// Carries out an order for a helper thread. The service uses no watchdog through its arbiters,
-    /// and ignores their reports about slow commands.
+    /// Carries out an order for a helper thread.
     pub(super) fn serve_arbiter(&mut self, client: Client, order: Order) {
         match order {
             Order::Send {
@@ -93,7 +92,17 @@ impl World {
                 let reply = client.reply(Message::Serials(serials));
                 self.schedule(Duration::from_millis(1), reply);
             }
-            _ => {}
+            // The arbiter's own thread carries these out.
+            Order::StoreLineage
+            | Order::SetWritablePaths(_)
+            | Order::Proved { .. }
+            | Order::Report(_)
+            // The service uses no watchdog through its arbiters, and ignores slow commands.
+            | Order::ArmWatchdog(_)
+            | Order::DisarmWatchdog
+            | Order::ReportHung { .. }
+            | Order::ReportBack { .. }
+            | Order::ReportSlow { .. } => {}
         }
     }
 

@@ -54,17 +54,15 @@ impl World {
         let fed = Message::Request(Request::Fed(now));
         twin.arbiter.receive(now, fed);
         for order in twin.arbiter.run(now, message) {
-            match order {
-                Order::Report(Event::Held { key, .. }) => {
-                    self.count("twin holds the disk");
-                    self.trace(number, || "its twin holds the disk".into());
-                    old_writes::note_holder(self, client, key);
-                }
-                Order::Report(Event::Stopped(why)) => {
-                    return self.trace(number, || format!("its twin stops: {why:?}"));
-                }
-                order => self.serve_arbiter(client, order),
+            if let Order::Report(Event::Stopped(why)) = order {
+                return self.trace(number, || format!("its twin stops: {why:?}"));
             }
+            if let Order::Report(Event::Held { key, .. }) = order {
+                self.count("twin holds the disk");
+                self.trace(number, || "its twin holds the disk".into());
+                old_writes::note_holder(self, client, key);
+            }
+            self.serve_arbiter(client, order);
         }
         if let Some(due) = twin.arbiter.next_deadline() {
             let at = clock

@@ -75,12 +75,10 @@ impl World {
     }
 
     fn apply_step(&mut self, index: usize, step: internal::Step) {
-        let input = match &step {
-            internal::Step::Input(input) => Some(input.clone()),
-            _ => None,
-        };
-        if let Some(input) = &input {
-            self.watch_input(index, input);
+        let mut input = None;
+        if let internal::Step::Input(plain) = &step {
+            self.watch_input(index, plain);
+            input = Some(plain.clone());
         }
         let node = &mut self.nodes[index];
         let shows = node.clock.to_local_time(self.now);
