@@ -381,6 +381,8 @@ fn line_that_is_typed_twice_leaves_the_owner_alone() {
     });
 }
 
+type Change<'a> = &'a dyn Fn(&World, &Volume);
+
 #[test]
 fn next_start_leaves_a_mount_alone_that_is_not_the_recorded_one() {
     let run = |command: &mut Command| assert!(command.status().unwrap().success());
@@ -390,7 +392,7 @@ fn next_start_leaves_a_mount_alone_that_is_not_the_recorded_one() {
             .arg(&volume.device)
             .arg(&volume.target));
     };
-    let changes: [&dyn Fn(&World, &Volume); 5] = [
+    let changes: [Change<'_>; 5] = [
         &mount_by_hand,
         &|world, volume| {
             // Older kernels have no unique IDs.

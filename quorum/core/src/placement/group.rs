@@ -256,8 +256,15 @@ impl<'a> Board<'a> {
         }
         let seen = self.seen.groups.get(name);
         let failure = seen.and_then(|seen| seen.failed.as_ref());
+        let follows_disk = group.is_on_quorum_disk()
+            && self.node_with_files(group).is_none()
+            && self.is_enabled(Guard::GroupsFollowTheQuorumDisk);
+        // A node that has lost the disk cannot run such a group, which is not the group's fault.
+        let is_left_behind = follows_disk && from != self.seen.owner;
         let counts = |failure: &&ObservedFailure| {
-            failure.assignment == present.at && !is_obsolete_failure(group, failure)
+            failure.assignment == present.at
+                && !is_obsolete_failure(group, failure)
+                && !is_left_behind
         };
         if let Some(failure) = failure.filter(counts) {
             return self.plan_failed(group, present, &failure.why);
@@ -281,10 +288,7 @@ impl<'a> Board<'a> {
                 self.best_untried_node(group, Some(from))
             }
         };
-        let disk_moves = group.is_on_quorum_disk()
-            && (from != self.seen.owner || self.hand_over_target().is_some())
-            && self.node_with_files(group).is_none()
-            && self.is_enabled(Guard::GroupsFollowTheQuorumDisk);
+        let disk_moves = is_left_behind || follows_disk && self.hand_over_target().is_some();
         let stops_for_roll = node.is_rolling() && self.stops_for_roll(group);
         let why = if disk_moves {
             "the quorum disk is moving to another node".to_owned()

@@ -102,10 +102,13 @@ impl Bench {
     }
 
     fn answer(&mut self) {
-        let reply = match self.sent.take().unwrap() {
-            Verb::ReadCapabilities => Reply::Capabilities(Capabilities::default()),
-            Verb::ReadState => Reply::State(PersistentState::default()),
-            _ => Reply::Good,
+        let verb = self.sent.take().unwrap();
+        let reply = if verb == Verb::ReadCapabilities {
+            Reply::Capabilities(Capabilities::default())
+        } else if verb == Verb::ReadState {
+            Reply::State(PersistentState::default())
+        } else {
+            Reply::Good
         };
         self.send(Message::Returned {
             path: PathId(0),

@@ -316,7 +316,9 @@ impl World {
         if !sure || node.nexuses.iter().any(cut_off) {
             return;
         }
-        let mine = |nexus: &Nexus| self.disk.holds(*nexus) && self.disk.key_of(*nexus) == key;
+        // A twin may have swapped the key for its canary since the read. The next round undoes that.
+        let is_own = |found: Option<Key>| found == key || found.is_some_and(is_canary);
+        let mine = |nexus: &Nexus| self.disk.holds(*nexus) && is_own(self.disk.key_of(*nexus));
         let holds = node.nexuses.iter().any(mine);
         let proof_sent_at = node
             .clock

@@ -301,7 +301,7 @@ impl Script {
             "in" => nodes?.into_iter().for_each(|node| world.plug_in(node)),
             "alone" => world.with_node(place(0)?, Node::start_alone),
             "always-releases" => {
-                world.san.mistake = Some(super::san_runs::SanMistake::AlwaysReleases)
+                world.san.mistake = Some(super::san_runs::SanMistake::AlwaysReleases);
             }
             "keep-disk" => world.save_disk_image(),
             "put-back" => world.restore_disk_image()?,
