@@ -20,9 +20,9 @@ use qlog::{
 };
 use quorum_core::arbitration::ParkedMark;
 use scsi::reservation::Key;
-use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -160,7 +160,7 @@ pub(crate) struct QuorumLog {
     /// longer checked.
     exposed: bool,
     /// The mark as it was last read, until a superblock may have changed. Challengers poll it.
-    mark: OnceCell<Option<ParkedMark>>,
+    mark: OnceLock<Option<ParkedMark>>,
 }
 
 /// The result of a log operation.
@@ -214,7 +214,7 @@ impl QuorumLog {
             open: BTreeMap::new(),
             acknowledged: Vec::new(),
             exposed: false,
-            mark: OnceCell::new(),
+            mark: OnceLock::new(),
         }
     }
 
