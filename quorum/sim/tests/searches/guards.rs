@@ -1,8 +1,8 @@
 //! Checks that the named checker detects each disabled arbitration guard.
 //!
-//! Most guards have a seed, in whose world that checker fails without that guard and none fails with
-//! it. Any change to a machine changes that run, so some of the following seeds are tried too. To
-//! find new seeds:
+//! Most guards have a seed, in whose world that checker fails without that guard. With all guards,
+//! the same seed gives that storm or a SAN world, and no checker fails. Any change to a machine
+//! changes the run, so some of the following seeds are tried too. To find new seeds:
 //!
 //! ```sh
 //! cargo run --release --package quorum-sim --example guards
