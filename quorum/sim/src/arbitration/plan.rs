@@ -170,8 +170,8 @@ impl Plan {
     /// Returns whether this is a [SAN world](crate::arbitration::san_run), as most of those with
     /// persistent reservations on an honest disk are.
     ///
-    /// A world without one of the basic [`Guards`] is always a storm. SAN worlds add rules that
-    /// rely on those guards, and may never come to rest without them.
+    /// A world without one of the basic [`Guards`] is always a storm, because only storms
+    /// have the faults that show those guards.
     pub(crate) fn is_san(&self) -> bool {
         self.mode == Mode::Persistent
             && self.guards == Guards::ALL_ON

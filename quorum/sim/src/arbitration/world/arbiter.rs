@@ -11,6 +11,9 @@ use quorum_core::arbitration::{Input, Output, Stage};
 use quorum_core::tenancy;
 use std::time::Duration;
 
+/// An arbiter that takes more steps than this at one instant will never come to rest.
+const STEPS_AT_ONCE_MAX: u32 = 10_000;
+
 impl World {
     /// Builds a node's arbiter, and runs its first step.
     pub(super) fn start_arbiter(&mut self, index: usize, has_old_writes: bool) {
@@ -53,7 +56,15 @@ impl World {
         if std::mem::replace(&mut self.nodes[index].is_arbiter_busy, true) {
             return;
         }
+        let mut steps = 0;
         while self.nodes[index].runs() {
+            steps += 1;
+            if steps > STEPS_AT_ONCE_MAX {
+                let found = Err("takes steps without end".into());
+                self.record_for_node(index, Property::Progress, found);
+                self.kill(self.nodes[index].number);
+                break;
+            }
             self.fire_self_stop_timer(index);
             let Some(step) = self.nodes[index].next_step(self.now) else {
                 self.execute_orders(index, false);

@@ -101,7 +101,12 @@ impl World {
         }
     }
 
-    fn record_for_node(&mut self, index: usize, property: Property, found: Result<(), String>) {
+    pub(super) fn record_for_node(
+        &mut self,
+        index: usize,
+        property: Property,
+        found: Result<(), String>,
+    ) {
         let number = self.nodes[index].number;
         let found = found.map_err(|what| format!("n{number} {what}"));
         self.record_unless_hostile(property, found);
