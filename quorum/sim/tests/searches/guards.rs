@@ -117,7 +117,7 @@ const DETECTORS: &[(Guard, Property, Detector)] = &[
         Seed(Persistent, 5, 156),
     ),
     (Guard::StaleReplyIsVoid, SelfStop, Seed(Spc2, 5, 8)),
-    (Guard::SweepIsReadBack, OneOwner, Seed(Persistent, 3, 333)),
+    (Guard::SweepIsReadBack, OneOwner, Seed(Persistent, 3, 255)),
     (
         Guard::OtherHolderDeposes,
         Terms,
