@@ -10,7 +10,7 @@ use std::time::Duration;
 /// How often a process looks whether its host's old writes have ended.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How many starts per thousand do not wait for old writes, but tell the machine of them.
+/// How many starts per thousand do not wait for old writes, but report them to the machine.
 const UNDRAINED_STARTS_PER_MILLE: u64 = 20;
 
 impl World {

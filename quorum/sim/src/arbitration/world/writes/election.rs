@@ -1,7 +1,7 @@
 //! An election's leader, which commits batches of records to the real log. After a failed write the
 //! shipped `Tenancy` decides when it claims the log again, and the shipped `Batch` what it repeats.
 //!
-//! Checked property, beside those of [`crate::arbitration::log`]: the log continues each batch.
+//! Checks that the log continues each batch. [`crate::arbitration::log`] has the other checks.
 
 use super::super::tenancies::Report;
 use super::{Property, World};
