@@ -79,6 +79,7 @@ use crate::ids::{ClusterId, Epoch, Incarnation, NodeNumber, Position};
 use crate::level::Level;
 use crate::membership::{self, Datagram, Lease, Membership, NodeStanding, Role};
 use crate::placement::Clock;
+use crate::resource::internal::set_holds_quorum_disk;
 use crate::resource::{Found, News, Runner};
 use crate::times::ClusterTimes;
 use crate::update::{Contradiction, DatabaseReplica};
@@ -652,6 +653,7 @@ impl Node {
             self.check_start_order(now);
             self.update_blocked_guests(now);
             self.pass_lease(now);
+            set_holds_quorum_disk(&mut self.runner, now.at, self.term.is_some());
             self.update_situations(now);
             self.drain_runner(now);
             self.begin_epoch(now);

@@ -165,6 +165,7 @@ impl Runner {
     /// Handles a verdict of the watch with this serial number, unless that watch has ended.
     pub fn on_check_verdict(&mut self, now: Instant, unit: &Unit, serial: u64, verdict: Verdict) {
         let leased_since = self.health.leased_since;
+        let lacks_prerequisite = self.lacks_prerequisite(&unit.group);
         let Some((checked, run)) = self
             .health
             .get_mut(unit)
@@ -206,7 +207,7 @@ impl Runner {
                     since,
                     interval: (!was_awaited).then_some(watch.check.interval),
                 };
-                let cause = if self.unfit.contains_key(&unit.group) {
+                let cause = if lacks_prerequisite {
                     FailureCause::MissingPrerequisite
                 } else if checked.readiness == Readiness::Passed(watch.check.digest()) {
                     FailureCause::Check

@@ -12,6 +12,7 @@ pub mod followed {
 pub mod nfs {
     pub use crate::nfs::*;
 }
+pub use super::quorum_disk::set_holds_quorum_disk;
 pub use super::remark::{Job, Remark};
 pub use super::reports::GroupReport;
 pub use super::steps::{RELEASE_WAIT, Step, StepAnswer, StepId, StepOutput, Stepping};

@@ -27,6 +27,7 @@ mod health_checks;
 mod instances;
 pub mod internal;
 mod monitor;
+mod quorum_disk;
 mod remark;
 mod reports;
 mod restarts;
@@ -124,6 +125,8 @@ pub struct Runner {
     /// The unfit groups that run beside a standby. They report what they lack even while they are
     /// online, because none of their resources would fail for it.
     pub(crate) unfit_readers: BTreeSet<String>,
+    /// Whether this node does not hold the quorum disk at present.
+    lacks_quorum_disk: bool,
     /// The groups that are waiting for another group to start first.
     held_back: BTreeSet<String>,
     /// The groups whose guests must not start, because they may be running outside the cluster's
@@ -170,6 +173,7 @@ impl Runner {
             unsaved_files: BTreeMap::new(),
             unfit: BTreeMap::new(),
             unfit_readers: BTreeSet::new(),
+            lacks_quorum_disk: false,
             held_back: BTreeSet::new(),
             barred: BTreeSet::new(),
             withheld: BTreeMap::new(),
@@ -339,17 +343,7 @@ impl Runner {
         let all = before.keys().chain(self.unfit.keys());
         let changed = all.filter(|group| before.get(*group) != self.unfit.get(*group));
         let changed: BTreeSet<String> = changed.cloned().collect();
-        for group in &changed {
-            let Some(run) = self.runs.get_mut(group) else {
-                continue;
-            };
-            if self.unfit.contains_key(group) {
-                run.on_prerequisite_missing(now);
-            } else {
-                run.on_prerequisite_restored();
-            }
-        }
-        self.reconcile_groups(now, &changed);
+        self.on_prerequisites_changed(now, &changed);
     }
 
     /// Replaces the set of groups that must not start yet. Starts any group that is no longer in
@@ -398,8 +392,7 @@ impl Runner {
         }
         let about = event.group().to_owned();
         let lack = self
-            .unfit
-            .contains_key(&about)
+            .lacks_prerequisite(&about)
             .then_some(FailureCause::MissingPrerequisite);
         match event {
             News::Online(unit) => {

@@ -8,6 +8,7 @@ mod steps;
 use goldenscript::{Command, Context};
 use quorum_core::Instant;
 use quorum_core::ids::Position;
+use quorum_core::resource::internal::set_holds_quorum_disk;
 use quorum_core::resource::{
     Assigned, Checks, Found, LocalAssignments, News, Order, Restart, Runner, Spec, State,
     Undrained, Unit,
@@ -87,6 +88,9 @@ impl Harness {
                     spec.parameters.insert("command".into(), parameter.into());
                     if parameter == "mounted" {
                         spec.kind = "filesystem".into();
+                    }
+                    if parameter == "quorum" {
+                        spec.parameters.insert("disk".into(), parameter.into());
                     }
                     if parameter == "unfenced" {
                         make_unfenced(&mut spec);
@@ -335,6 +339,10 @@ impl goldenscript::Runner for Harness {
             "overdue-teardowns" => {
                 let groups = words(command).map(Into::into).collect();
                 quorum_core::resource::internal::set_overdue_teardowns(&mut self.runner, groups);
+            }
+            "holds-disk" | "lost-disk" => {
+                let holds = command.name == "holds-disk";
+                set_holds_quorum_disk(&mut self.runner, self.now, holds);
             }
             "writes-lost" => {
                 self.runner.on_writes_lost(first_argument(command)?);

@@ -78,7 +78,7 @@ impl Runner {
 
     fn fail_start(&mut self, now: Instant, id: &StepId, why: String, cause: FailureCause) {
         let unit = &id.unit;
-        let cause = if self.unfit.contains_key(&unit.group) {
+        let cause = if self.lacks_prerequisite(&unit.group) {
             FailureCause::MissingPrerequisite
         } else {
             cause

@@ -1,0 +1,49 @@
+//! Makes the quorum disk a prerequisite of the groups that have files on it.
+//!
+//! Such a group fails on a node that has lost the disk. The next owner moves it away, unless that
+//! owner is the same node again. Its earlier failure must then not count against the group.
+
+use super::{Assigned, Runner, Spec};
+use crate::Instant;
+use crate::views::Resource;
+use std::collections::BTreeSet;
+
+impl Runner {
+    /// Returns whether this node lacks something that the group needs.
+    pub(super) fn lacks_prerequisite(&self, group: &str) -> bool {
+        let uses_disk = || self.named.groups.get(group).is_some_and(uses_quorum_disk);
+        self.unfit.contains_key(group) || self.lacks_quorum_disk && uses_disk()
+    }
+
+    /// Applies the present state of the prerequisites to the runs of `groups`.
+    pub(super) fn on_prerequisites_changed(&mut self, now: Instant, groups: &BTreeSet<String>) {
+        for group in groups {
+            let lacks = self.lacks_prerequisite(group);
+            match self.runs.get_mut(group) {
+                Some(run) if lacks => run.on_prerequisite_missing(now),
+                Some(run) => run.on_prerequisite_restored(),
+                None => {}
+            }
+        }
+        self.reconcile_groups(now, groups);
+    }
+}
+
+/// Sets whether this node holds the quorum disk. What has failed without it then starts again.
+pub fn set_holds_quorum_disk(runner: &mut Runner, now: Instant, holds: bool) {
+    if runner.lacks_quorum_disk != holds {
+        return;
+    }
+    runner.lacks_quorum_disk = !holds;
+    let groups = runner.named.groups.iter();
+    let groups = groups.filter(|(_, assigned)| uses_quorum_disk(assigned));
+    let groups = groups.map(|(name, _)| name.clone()).collect();
+    runner.on_prerequisites_changed(now, &groups);
+}
+
+fn uses_quorum_disk(assigned: &Assigned) -> bool {
+    let is_on_disk = |spec: &Spec| {
+        spec.parameters.get("disk").map(String::as_str) == Some(Resource::QUORUM_DISK)
+    };
+    assigned.resources.values().any(is_on_disk)
+}
