@@ -1,12 +1,15 @@
 //! Puts an owner's key back where a [twin](super::twins) has swapped it for a canary.
 //!
 //! The disk does not reliably say which path has the canary, so each path tries. A
-//! canary that no path can replace is left to the round, like any other key.
+//! canary that no path can replace is left to the round, like any other key, even if it has the
+//! reservation.
 
 use super::super::keys::is_canary;
+use super::verdict::{Verdict, evaluate};
 use super::{
     Answer, Event, Key, KeyOwner, PathId, Persistent, PersistentState, Phase, Reply, Verb,
 };
+use scsi::reservation::ReservationType;
 use std::collections::BTreeMap;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -58,11 +61,32 @@ impl Persistent {
         true
     }
 
+    /// Evaluates a state for an owner. A canary has the reservation if the holder's path has failed
+    /// on this host only. Preempting it then moves the reservation to a path that works.
+    pub(super) fn evaluate_with_canary(
+        &self,
+        state: &PersistentState,
+        key: Key,
+        kind: ReservationType,
+    ) -> Verdict {
+        match evaluate(state, key, kind) {
+            Verdict::OtherHolder(held)
+                if held.key.is_some_and(|key| self.is_own_canary(key)) && !self.is_lapsed() =>
+            {
+                let others = state.registrations.iter().filter(|one| one.key != key);
+                Verdict::Others(others.cloned().collect())
+            }
+            verdict => verdict,
+        }
+    }
+
+    fn is_own_canary(&self, key: Key) -> bool {
+        is_canary(key) && self.owner_of(key) == KeyOwner::OwnNode
+    }
+
     fn replace_canary(&mut self, path: PathId, state: &PersistentState) -> bool {
         let mut all = state.registrations.iter();
-        let found =
-            all.find(|one| is_canary(one.key) && self.owner_of(one.key) == KeyOwner::OwnNode);
-        let Some(canary) = found else {
+        let Some(canary) = all.find(|one| self.is_own_canary(one.key)) else {
             return false;
         };
         let defence = &mut self.canary_defence;

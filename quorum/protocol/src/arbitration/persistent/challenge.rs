@@ -208,9 +208,14 @@ impl Persistent {
             return None;
         };
         let times = &self.dispatch.config.times;
-        let at = (challenge.peeked_at + times.defend_interval / PEEKS_PER_INTERVAL)
+        // A pause also blocks the read of the marker, which must not keep it from being noticed.
+        let overtakes_mark =
+            challenge.stage == Stage::Mark && self.watches_for_pause(challenge.key);
+        let intervals = 1 + u32::from(overtakes_mark);
+        let at = (challenge.peeked_at + times.defend_interval / PEEKS_PER_INTERVAL * intervals)
             .max(self.dispatch.now);
-        let waits = challenge.stage == Stage::Waiting && challenge.ready_until.is_none();
+        let waits = challenge.stage == Stage::Waiting || overtakes_mark;
+        let waits = waits && challenge.ready_until.is_none();
         let is_in_time = at + times.command_bound <= challenge.check_at;
         let is_useful = challenge.noted.is_some()
             && (self.may_retry_quickly() || self.watches_for_pause(challenge.key));
@@ -442,6 +447,12 @@ impl Persistent {
         let Phase::Challenge(challenge) = &mut self.phase else {
             return;
         };
+        let again_at = self.dispatch.now
+            + self.dispatch.config.times.defend_interval / MARK_READS_PER_INTERVAL;
+        // A peek has overtaken this read.
+        if answered && matches!(challenge.stage, Stage::Waiting | Stage::Peeking) {
+            challenge.mark_at.get_or_insert(again_at);
+        }
         if challenge.stage != Stage::Mark || !answered {
             return;
         }
@@ -457,8 +468,7 @@ impl Persistent {
                 self.read_state();
             }
         } else if !parked {
-            let again = self.dispatch.config.times.defend_interval / MARK_READS_PER_INTERVAL;
-            challenge.mark_at.get_or_insert(self.dispatch.now + again);
+            challenge.mark_at.get_or_insert(again_at);
         }
     }
 

@@ -46,7 +46,7 @@ use super::super::term::{Term, is_stale};
 use super::super::{CommandId, PathId};
 use super::lost_writes::PathFence;
 use super::removals::{self, Removals};
-use super::verdict::{Verdict, evaluate, keys_to_preempt};
+use super::verdict::{Verdict, keys_to_preempt};
 use super::{
     Answer, Attentions, Event, Instant, Key, Persistent, PersistentState, Phase, Registration,
     Reply, Support, Verb, failure_text, normalize_instant,
@@ -272,6 +272,11 @@ impl Persistent {
         let mut paths = self.paths.paths_for_defence(owning.key);
         // No other path can end the lapse, so a witness is asked even if it is suspect.
         paths.extend(witnesses.into_iter().flatten());
+        // A challenger that changes its key causes conflicts, which may have made every path
+        // suspect except one that hangs.
+        if paths.iter().all(|path| self.dispatch.is_busy(*path)) {
+            paths = self.paths.registered_with(owning.key);
+        }
         round.reads.clear();
         round.change = None;
         round.clean_at = None;
@@ -327,9 +332,11 @@ impl Persistent {
             self.apply_round_response(id, path, verb, sent_at, answer);
         }
         let fed_at = self.fed_at;
+        // A round that is due would at once replace this one, and find all paths busy.
         if let Phase::Owning(owning) = &self.phase
             && owning.round_pending
             && owning.round.is_none()
+            && self.dispatch.now < owning.term.next_round_at()
             && Term::may_defend(&self.dispatch, fed_at)
         {
             self.start_round();
@@ -407,6 +414,7 @@ impl Persistent {
         }
         let must_test_key = self.must_test_key();
         let witnesses = self.required_witnesses();
+        let verdict = self.evaluate_with_canary(state, key, kind);
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
@@ -423,7 +431,7 @@ impl Persistent {
             self.on_round_failed(&removals::kept_key_message(kept));
             return;
         }
-        match evaluate(state, key, kind) {
+        match verdict {
             // Each witness reads the state for itself.
             Verdict::Alone | Verdict::Others(_)
                 if witnesses.as_ref().is_some_and(|all| !all.contains(&path)) =>
