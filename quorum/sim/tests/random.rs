@@ -84,6 +84,26 @@ const REGRESSION_SEEDS: &[(u64, &str)] = &[
         229_563_181_860_476,
         "a node that lost twice forgot its unanswered unregister, which then removed it as the owner",
     ),
+    (
+        175_425_162_389_278,
+        "conflicts made three paths of four suspect, and the owner read only on the one that hung",
+    ),
+    (
+        167_643_734_363_080,
+        "an owner gave up when a twin's canary had the reservation on a path that hung",
+    ),
+    (
+        18_530_659_431_958,
+        "a challenger overlooked a pause that blocked its read of the hand-over marker",
+    ),
+    (
+        24_180_206_906_272,
+        "the checker demanded that a lapsed term resume although its only witness was down",
+    ),
+    (
+        160_017_958_696_130,
+        "the checker took a winner that released before its Held event for a deposed owner",
+    ),
 ];
 
 #[test]

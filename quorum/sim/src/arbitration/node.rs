@@ -173,6 +173,8 @@ pub struct Node {
     pub(crate) path_came_at: Instant,
     /// The global simulation time at which the node was asked to release the disk.
     pub(crate) release_asked_at: Option<Instant>,
+    /// Whether one of the node's nexuses held the disk at that time.
+    pub(crate) held_when_asked: bool,
     /// When the node's last CLEAR TASK SET took effect (SCSI-2). `blind` is set if the node missed
     /// a later reset that left the disk unreserved, because other users of the nexus consumed the
     /// unit attention.
@@ -261,6 +263,7 @@ impl Node {
             round_failed_at: Instant::ZERO,
             path_came_at: Instant::ZERO,
             release_asked_at: None,
+            held_when_asked: false,
             cleared_at: None,
             blind: false,
             reserve_took_effect_at: None,

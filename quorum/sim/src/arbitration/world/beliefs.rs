@@ -242,6 +242,10 @@ impl World {
                 .checkers
                 .live_owner
                 .check_loss_is_excused(now, number, &how);
+            let has_expired = matches!(stopped, Stopped::SelfStop { .. });
+            if found.is_err() && has_expired && !protected && self.waits_for_silent_witness(index) {
+                return self.counts.count_excuse(Excuse::UnansweredRegister);
+            }
             if found.is_ok() {
                 self.counts.count_excuse(if self.is_hostile() {
                     Excuse::HostileDisk

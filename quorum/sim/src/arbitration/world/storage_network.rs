@@ -156,10 +156,7 @@ impl World {
     /// left the disk. This does not ask the machine, whose answer is what is being checked.
     fn may_lack_witness(&self, index: usize) -> bool {
         let node = &self.nodes[index];
-        let is_in_doubt = |path: usize| {
-            let mut unanswered = node.lapse.unanswered.iter();
-            unanswered.any(|(key, on)| Some(*key) == node.key && usize::from(on.0) == path)
-        };
+        let is_in_doubt = |path: usize| self.is_register_in_doubt(index, path);
         let paths = 0..node.nexuses.len();
         // The pause may also meet the REGISTER of a path that is joining.
         let lacks_key =
@@ -167,5 +164,22 @@ impl World {
         paths.clone().any(lacks_key)
             || paths.clone().all(is_in_doubt)
             || node.program.path_traits.confuses_sessions && paths.clone().any(is_in_doubt)
+    }
+
+    /// Returns whether the node's term has lapsed, and only a path that is down could resume it.
+    pub(super) fn waits_for_silent_witness(&self, index: usize) -> bool {
+        let node = &self.nodes[index];
+        let (doubtful, witnesses): (Vec<_>, Vec<_>) =
+            (0..node.nexuses.len()).partition(|path| self.is_register_in_doubt(index, *path));
+        let are_silent = witnesses
+            .iter()
+            .all(|path| !node.links[*path].works(self.now));
+        node.lapse.is_lapsed && !doubtful.is_empty() && are_silent
+    }
+
+    fn is_register_in_doubt(&self, index: usize, path: usize) -> bool {
+        let node = &self.nodes[index];
+        let mut unanswered = node.lapse.unanswered.iter();
+        unanswered.any(|(key, on)| Some(*key) == node.key && usize::from(on.0) == path)
     }
 }

@@ -31,8 +31,9 @@ impl World {
             Input::Start { .. } => node.fed_at = shows,
             // Keep the time of the first release request. The request may be repeated after the
             // release has begun.
-            Input::Release => {
-                node.release_asked_at.get_or_insert(self.now);
+            Input::Release if node.release_asked_at.is_none() => {
+                node.release_asked_at = Some(self.now);
+                node.held_when_asked = node.nexuses.iter().any(|nexus| self.disk.holds(*nexus));
             }
             Input::PathChanged { usable: true, .. } => node.path_came_at = shows,
             _ => {}
@@ -292,7 +293,9 @@ impl World {
                     let reserved_at = node.win.reserved_at.map(|at| node.clock.to_world_time(at));
                     reserved_at.is_none_or(|at| at + ROUNDING_TOLERANCE < asked_at)
                 } else {
-                    let over = node.term < self.checkers.deposed_writes.term();
+                    // A winner that has not reported `Held` yet has no term, but has the disk.
+                    let over =
+                        node.term < self.checkers.deposed_writes.term() && !node.held_when_asked;
                     // A power loss erases the evidence that another node has owned the disk since.
                     over && asked_at > self.held_at && !self.opened_by_operator
                 };

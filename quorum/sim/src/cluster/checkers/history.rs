@@ -20,6 +20,8 @@ pub(crate) struct History {
     read: BTreeSet<(u8, Position)>,
     /// Like `read`, but only for logs that listed the reading host as known to all nodes.
     read_as_known: BTreeSet<(u8, Position)>,
+    /// The uncommitted positions that a node without a replica has adopted from a disk.
+    pub(super) first_copies: BTreeSet<Position>,
 }
 
 fn key_of(number: u8, field: &str) -> String {

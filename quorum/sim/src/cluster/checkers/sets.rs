@@ -28,7 +28,8 @@ pub(super) fn check_single_owner(world: &World, number: u8) -> Option<String> {
 }
 
 /// Checks that every record in a replica is certain to reach any later owner. The only exception is
-/// a node without a replica, which may adopt whatever it reads.
+/// a node without a replica, which may adopt whatever it reads and pass it on to a peer that has
+/// no owner either.
 pub(super) fn check_replica_is_committed(world: &mut World, number: u8) -> Option<String> {
     let (now, is_past_one_disk) = (world.local_time(number), world.uses_disk_set());
     let host = world.hosts.get_mut(&number)?;
@@ -44,8 +45,12 @@ pub(super) fn check_replica_is_committed(world: &mut World, number: u8) -> Optio
         return None;
     }
     let is_first = before == Position::START && !is_member;
-    let excuse = if is_first && world.checkers.history.has_read(number, position) {
+    let history = &mut world.checkers.history;
+    let excuse = if is_first && history.has_read(number, position) {
+        history.first_copies.insert(position);
         Some(Excuse::FirstCopyFromOneDisk)
+    } else if !is_member && history.first_copies.contains(&position) {
+        Some(Excuse::FirstCopyReachesAPeer)
     } else {
         // The record itself determines which disks vote on it.
         let copy = world.hosts[&number].node.as_ref()?.views();
