@@ -72,7 +72,7 @@ impl LostOwners {
         let name = |lost: &LostOwner| format!("node {} on {}", lost.node, lost.host);
         let names: Vec<String> = self.lost_nodes.iter().map(name).collect();
         let finding = match &self.lost_nodes_unknown {
-            Some(why) => format!("cannot tell which nodes have lost the quorum disk ({why})"),
+            Some(why) => format!("cannot determine which nodes have lost the quorum disk ({why})"),
             None if names.is_empty() => return None,
             None => format!(
                 "{} lost the quorum disk and did not return",

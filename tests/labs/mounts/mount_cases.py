@@ -50,8 +50,8 @@ def restart_after_kill(lab: Contenders, node: Host) -> None:
 def killed(lab: Contenders) -> None:
     """qctl is killed, and starts again after its successor has written and was stopped."""
     first, second = begin(lab, "/dev/mapper/lun2")
-    said = first.run(f"{lab.line(first, '')}; echo status $?")
-    expect("status 107" in said and "umount" not in said, f"the same line again prints: {said}")
+    output = first.run(f"{lab.line(first, '')}; echo status $?")
+    expect("status 107" in output and "umount" not in output, f"the same line prints: {output}")
     lab.until_writes(first)
     say("  a line that is typed twice leaves the owner alone")
     lab.kill(first)
@@ -77,8 +77,8 @@ def partition(lab: Contenders) -> None:
         expect("in use" not in plan, f"{device} counts as used: {plan}")
 
     node.sh(f"mkdir -p /mnt; mount -t ext4 {lab.device} /mnt")
-    said = node.run(f"{lab.line(node, '')}; echo status $?")
-    expect("status 107" in said and "mounted on /mnt" in said, f"a mount is overlooked: {said}")
+    output = node.run(f"{lab.line(node, '')}; echo status $?")
+    expect("status 107" in output and "mounted on /mnt" in output, f"overlooked a mount: {output}")
     node.sh("umount /mnt")
     say("  the partitions are a use only while they are mounted")
 

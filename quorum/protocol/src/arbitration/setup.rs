@@ -36,7 +36,7 @@ pub struct Setup {
     pub keeps_disk_closed: bool,
     /// False only in simulations, for a node that takes a parked disk as version 0.1.3 did.
     pub shortens_hand_over: bool,
-    /// The enabled guards, beside those in `config`. Only the tests of the guards disable any.
+    /// The enabled guards, as well as those in `config`. Only the tests of the guards disable any.
     pub guards: InternalGuards,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A failed write ends the log's handle, and may or may not have reached the disk. The owner claims
 //! the log again and sees where it ends. No other node has written in between, because the term has
-//! continued, so the position alone tells which records of the batch have landed.
+//! continued, so the position alone shows which records of the batch have landed.
 //!
 //! Invariant: every record of a batch is in the log exactly once, and in order, when it is
 //! acknowledged.

@@ -122,8 +122,8 @@
 //!   until it reads that it was deposed.
 //! * *Unbarred*: the winner reported that it had no barrier covering every earlier owner. It had
 //!   only the settle time, or a PREEMPT AND ABORT of one holder where no reset can be sent.
-//! * *Shared nexus*: another machine has registered the nexus of the write. A disk cannot tell
-//!   two machines on one nexus apart.
+//! * *Shared nexus*: another machine has registered the nexus of the write. A disk cannot
+//!   distinguish two machines on one nexus.
 //! * *Hostile disk*: its ABORT does not abort.
 //!
 //! There is one owner ([`crate::arbitration::checkers::one_owner`]):

@@ -270,7 +270,7 @@ impl Control {
         self.outputs.iter()
     }
 
-    /// Returns the next order. The term changes along the way, so that whoever is told of an event
+    /// Returns the next order. The term changes along the way, so that the receiver of an event
     /// finds the term as that event has left it.
     pub fn poll_order(
         &mut self,

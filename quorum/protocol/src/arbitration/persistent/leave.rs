@@ -247,7 +247,7 @@ impl Persistent {
     }
 
     /// Returns whether an unanswered PREEMPT may still make this node the holder, or whether it
-    /// is the holder beside a twin with the same key.
+    /// is the holder while a twin has the same key.
     fn may_become_holder(&self, state: &PersistentState) -> bool {
         let holder = state.reservation.and_then(|held| held.key);
         let is_pending = |(key, victim): (Key, Key)| state.has_key(key) && holder == Some(victim);

@@ -17,7 +17,7 @@
 //! | `writes` | a data write's trip from the host to the medium, and its acknowledgement |
 //!
 //! Each node runs the shipped `Control`, so the world only plays its threads. It starts a process
-//! only when no write of an earlier one is in flight on the node's nexuses, unless it tells the
+//! only when no write of an earlier one is in flight on the node's nexuses, unless it informs the
 //! machine of them. See [`crate::arbitration::faults`] for the fault model and
 //! [`crate::arbitration::checkers`] for the properties.
 

@@ -41,7 +41,7 @@ impl World {
     pub(super) fn start_again(&mut self, index: usize) {
         let node = &self.nodes[index];
         let has_old_writes = self.has_writes_from(node.number);
-        // Continuing its own reservation beside its old writes is what only a cluster node does.
+        // Only a cluster node continues its own reservation while it has old writes.
         let holds = node.nexuses.iter().any(|nexus| self.disk.holds(*nexus));
         if has_old_writes && (holds || !self.rng.chance(UNDRAINED_STARTS_PER_MILLE)) {
             return self.start_after(index, DRAIN_POLL_INTERVAL);

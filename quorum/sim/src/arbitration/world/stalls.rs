@@ -115,7 +115,7 @@ impl World {
         }
     }
 
-    /// Tells the arbiter of a stall, which it handles when it runs next.
+    /// Reports a stall to the arbiter, which it handles when it runs next.
     fn report_stall(&mut self, index: usize) {
         let machine = self.nodes[index].machine.as_ref();
         if machine.is_some_and(|machine| matches!(machine.stage(), Stage::Held | Stage::Owner)) {

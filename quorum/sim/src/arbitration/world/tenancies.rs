@@ -19,7 +19,7 @@ use quorum_core::tenancy::{DiskAccessRight, Input, LogPlace, Output, Phase, Tena
 use quorum_core::times::Times;
 use std::time::Duration;
 
-/// Anything that a driver tells its `Tenancy`.
+/// Anything that a driver passes to its `Tenancy`.
 #[derive(Clone, Debug)]
 pub(super) enum Report {
     Input(Input),
