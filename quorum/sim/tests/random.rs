@@ -97,6 +97,14 @@ const REGRESSION_SEEDS: &[(u64, &str)] = &[
         "a challenger overlooked a pause that blocked its read of the hand-over marker",
     ),
     (
+        77_563_877_610_783,
+        "a twin took its own unanswered canary for a key on another nexus, and replaced it",
+    ),
+    (
+        177_170_335_112_327,
+        "a challenger with four paths registered again after each PREEMPT, and starved the owner",
+    ),
+    (
         24_180_206_906_272,
         "the checker demanded that a lapsed term resume although its only witness was down",
     ),

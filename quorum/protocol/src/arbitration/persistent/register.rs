@@ -16,6 +16,9 @@
 //! end up with the same key, and no path is sent a key twice. A delayed REGISTER therefore cannot
 //! be mistaken for a key that survived a challenge wait.
 //!
+//! A challenger whose key the holder removes during a pass has lost. Each PREEMPT raises attentions
+//! on its other paths, so starting over could keep both busy until the holder's proof expires.
+//!
 //! A registration from a previous incarnation is found by trial: first "not registered", then the
 //! registered keys with this cluster and node.
 
@@ -26,6 +29,8 @@ use super::{
     Answer, Event, Instant, Key, KeyOwner, PathId, Persistent, PersistentState, Phase, Refusal,
     Refused, Reservation, Support, Unsent, Verb,
 };
+use scsi::reservation::AttentionKind;
+use std::collections::BTreeSet;
 
 /// Maximum number of REGISTERs per challenge. Enough for 24 paths that each refuse once, or for a
 /// few paths with keys left over from many incarnations.
@@ -57,6 +62,10 @@ pub(super) struct Registering {
     needs_serials: bool,
     /// The paths tested in this pass for sharing another path's registration.
     tested_for_sharing: Vec<PathId>,
+    /// The paths that have accepted a REGISTER in any pass.
+    accepted: BTreeSet<PathId>,
+    /// Whether one of those has since reported that its registration was preempted.
+    was_preempted: bool,
 }
 
 impl Registering {
@@ -82,6 +91,8 @@ impl Persistent {
             sent_before_exhaustion: Vec::new(),
             needs_serials: false,
             tested_for_sharing: Vec::new(),
+            accepted: BTreeSet::new(),
+            was_preempted: false,
         });
         self.register_after_read();
     }
@@ -91,8 +102,13 @@ impl Persistent {
     pub(super) fn on_state_while_registering(&mut self, state: &PersistentState) {
         let own = |key: &Key| self.key == Some(*key) || self.paths.own_keys().contains(key);
         let by_another = |held: &Reservation| held.key.is_some_and(|key| !own(&key));
+        let is_peer = |key| matches!(self.owner_of(key), KeyOwner::Peer(_));
+        let was_preempted = matches!(&self.phase, Phase::Registering(it) if it.was_preempted);
         match state.reservation.filter(by_another) {
             Some(held) if self.term().is_some() => self.depose(Some(held)),
+            Some(held) if was_preempted && held.key.is_some_and(is_peer) => {
+                self.on_race_lost(Some(held), None);
+            }
             Some(_) | None => self.register_after_read(),
         }
     }
@@ -370,6 +386,7 @@ impl Persistent {
         match answer {
             Answer::Done(_) => {
                 registering.todo.retain(|todo| *todo != path);
+                registering.accepted.insert(path);
                 if let Verb::Register {
                     existing: Some(old),
                     ..
@@ -384,7 +401,12 @@ impl Persistent {
                 self.advance_registration(sent_at);
             }
             // Wrong guess, or not performed: retry with another guess and a fresh key.
-            Answer::Conflict { .. } | Answer::Attention(_) => self.read_state(),
+            Answer::Conflict { .. } => self.read_state(),
+            Answer::Attention(attention) => {
+                registering.was_preempted |= registering.accepted.contains(&path)
+                    && attention.kind() == AttentionKind::RegistrationsPreempted;
+                self.read_state();
+            }
             Answer::Refused(Refusal::Sense(sense))
                 if sense.key == 5 && accept_no_aptpl && !self.aptpl_refused =>
             {

@@ -236,7 +236,12 @@ impl Persistent {
             self.read_state();
             return;
         }
-        let mut todo = self.paths.trusted();
+        // An earlier canary may have landed on the very path that failed to answer for it.
+        let mut todo = if is_canary(holder) {
+            self.paths.usable()
+        } else {
+            self.paths.trusted()
+        };
         todo.retain(|path| !self.dispatch.is_busy(*path));
         todo.reverse();
         self.twins.canaries += 1;
@@ -252,7 +257,11 @@ impl Persistent {
 
     /// Sends the canary on its next path, or begins its wait. Nothing is sent during the wait,
     /// because over iSCSI each login ends the session that the twin needs for its defence.
-    fn send_canary(&mut self, canary: Canary) {
+    fn send_canary(&mut self, mut canary: Canary) {
+        if canary.placed_at.is_some() {
+            let trusted = self.paths.trusted();
+            canary.todo.retain(|path| trusted.contains(path));
+        }
         if let Some(path) = canary.todo.last() {
             let verb = Verb::Register {
                 existing: Some(canary.replaces),
