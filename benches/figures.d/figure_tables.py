@@ -84,13 +84,10 @@ def changes(output: str) -> str:
             name: f"{number(rate[name])} ({number(ms, 'ms')})"
             for name, ms in zip(names, latencies, strict=True)
         }
-        row = [load, cell["qctl"]]
-        for other in "earlier", "etcd":
-            row += [cell[other], f"{rate['qctl'] / rate[other]:.2f}"]
-        rows.append([*row, cell["at_once"]])
-    previous = find(r"^the previous program is (qctl \S+)", output)[1]
+        ratio = f"{rate['qctl'] / rate['etcd']:.2f}"
+        rows.append([load, cell["qctl"], cell["etcd"], ratio, cell["at_once"]])
     etcd = "etcd " + find(r"^etcd has version (\S+)", output)[1]
-    head = ["changes/s (latency)", "qctl", previous, "ratio", etcd, "ratio", "qctl with `at_once`"]
+    head = ["changes/s (latency)", "qctl", etcd, "ratio", "qctl with `at_once`"]
     _, flushes, flush_ms = find("^bare writes.*" + RATE, output).groups()
     return (
         f"{table(head, rows)}\n\nAll files are on {file_system(output)}, where one thread writes"
@@ -175,17 +172,15 @@ def idle(output: str) -> str:
     }
     pacemaker, floor = records["three", "pacemaker"], records["three", "floor"]
     for name, label in labels.items():
-        ours, previous = records[name, "qctl"], records[name, "previous"]
+        ours = records[name, "qctl"]
         for role in ROLES:
             row = [f"{label.format(**ours)}: {role}", cell(ours[role])]
-            row += compared(ours[role], previous[role])
             if name == "three":
                 row += [*compared(ours[role], pacemaker[role]), cell(floor[role])]
             else:
                 row += ["–"] * 3
             rows.append(row)
     head = ["share of one core (wake-ups/s)", "qctl"]
-    head += [f"qctl {records['three', 'previous']['version']}", "ratio"]
     head += [f"Pacemaker {pacemaker['version']}", "ratio", "floor"]
     member, owner = (
         f"{number(cost['datagrams_sent_per_s'])} datagrams and"
