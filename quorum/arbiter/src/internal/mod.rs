@@ -8,6 +8,7 @@ pub mod children;
 pub mod classify;
 pub mod conflict;
 pub mod descriptors;
+pub mod disk_fit;
 pub mod exclusion;
 pub mod exit;
 pub mod files;
