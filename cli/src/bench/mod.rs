@@ -209,6 +209,7 @@ impl Args {
             bench: "cluster".to_owned(),
             conditions,
             series,
+            timeline: None,
             checks: vec![bench.check],
             peers: Vec::new(),
             remarks,

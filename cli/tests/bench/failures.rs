@@ -57,7 +57,12 @@ fn a_benchmark_without_a_measurement_fails() {
         ("any: sense 05/20/00", 9, "nothing was measured"),
         ("after 5 READ: transport", 35, "did not respond to READ"),
     ] {
-        assert_fails(disk.bench("disk emu:q --fault").arg(fault), code, reason);
+        assert_fails(
+            disk.bench("disk emu:q --pause-limit 100ms --fault")
+                .arg(fault),
+            code,
+            reason,
+        );
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod cluster;
 mod failures;
+mod pauses;
 mod two_hosts;
 mod world;
 

@@ -1,6 +1,7 @@
 //! The events that a benchmark prints: its start, each run, and the complete outcome.
 
 use super::conditions::Conditions;
+use super::disk::timeline::Timeline;
 use super::peer::Figure;
 use super::series::{Series, Summary, format_value};
 use crate::common::clock::{self, Moment};
@@ -45,6 +46,9 @@ pub(crate) enum Document<'a> {
         bench: &'a str,
         conditions: &'a Conditions,
         series: Vec<SummarizedSeries<'a>>,
+        /// The latency over time and the pauses. Only `bench disk` has them.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        timeline: Option<&'a Timeline>,
         checks: &'a [Check],
         peers: &'a [Figure],
         remarks: &'a [String],
@@ -188,6 +192,8 @@ pub struct Outcome {
     pub conditions: Conditions,
     /// The measurements.
     pub series: Vec<Series>,
+    /// The latency over time and the pauses, for `bench disk`.
+    pub timeline: Option<Timeline>,
     /// The safety checks.
     pub checks: Vec<Check>,
     /// Measurements of other systems.
@@ -218,6 +224,7 @@ impl Report for Outcome {
             bench: &self.bench,
             conditions: &self.conditions,
             series: series.collect(),
+            timeline: self.timeline.as_ref(),
             checks: &self.checks,
             peers: &self.peers,
             remarks: &self.remarks,
@@ -240,6 +247,9 @@ impl Report for Outcome {
             }
         }
         table.write(page)?;
+        if let Some(timeline) = &self.timeline {
+            timeline.write_text(page)?;
+        }
         for check in &self.checks {
             let (mark, style) = if check.failed == 0 {
                 ("ok", HEALTHY_STYLE)

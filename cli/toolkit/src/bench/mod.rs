@@ -3,7 +3,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`disk`] | round trips of single commands |
+//! | [`disk`] | round trips of single commands, and pauses |
 //! | [`arbitration`] | takes, hand-overs, and the cost of defending |
 //! | [`failover`] | takeover with the owner killed, stopped, or cut off |
 //! | [`report`] | an HTML page with plots, from a benchmark's JSON output |
@@ -76,7 +76,7 @@ pub(crate) struct Args<C: clap::Args> {
 
 #[derive(clap::Subcommand, Debug)]
 enum Verb<C: clap::Args> {
-    /// Measure round trips of single commands; sends only reads
+    /// Measure round trips and pauses; sends only reads without --write
     Disk(Box<disk::Args>),
     /// Measure takes, hand-overs, and the cost of defending
     Arbitration(Box<arbitration::Args>),
@@ -188,6 +188,7 @@ impl Contended {
             bench: bench.to_owned(),
             conditions,
             series: Vec::new(),
+            timeline: None,
             checks: Vec::new(),
             peers: Vec::new(),
             remarks: site.remarks.clone(),

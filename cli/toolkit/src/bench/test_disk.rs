@@ -252,6 +252,11 @@ impl TestDisk {
         leftovers.remove(&mut session)
     }
 
+    /// Returns whether the benchmark has created the disk itself.
+    pub(super) const fn is_temporary(&self) -> bool {
+        self.served.is_some()
+    }
+
     /// Returns whether the disk is emulated locally, so that no other host can be affected.
     const fn is_emulated_here(&self) -> bool {
         self.served.is_some() || matches!(self.way, AccessMethod::Emulated)

@@ -15,7 +15,7 @@ pub mod admission;
 pub(crate) mod aptpl;
 pub(crate) mod audit;
 pub(crate) mod capabilities;
-mod capacity;
+pub(crate) mod capacity;
 pub mod change;
 pub(crate) mod check;
 pub mod condition;

@@ -5,6 +5,8 @@ mod page;
 mod plot;
 mod wording;
 
+pub(super) use wording::quantity;
+
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use serde_json::Value;

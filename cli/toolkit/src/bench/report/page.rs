@@ -3,6 +3,7 @@
 use super::plot;
 use super::wording::{self, Headline, quantity, scenario_and_metric, symbol};
 use crate::bench::conditions::Conditions;
+use crate::bench::disk::timeline::Timeline;
 use crate::bench::events::Outcome;
 use crate::bench::series::{Series, format_value};
 use crate::contest::phases::NAMES;
@@ -40,6 +41,9 @@ pub(super) fn render_page(outcomes: &[DatedOutcome]) -> Result<String, String> {
         html.push_str("<section>\n");
         write_headline(&mut html, outcome, time.as_deref());
         write_findings(&mut html, outcome);
+        if let Some(timeline) = &outcome.timeline {
+            write_timeline(&mut html, timeline)?;
+        }
         write_figures(&mut html, &outcome.series);
         write_phases(&mut html, &outcome.series)?;
         write_distributions(&mut html, &outcome.series)?;
@@ -124,6 +128,44 @@ fn write_findings(html: &mut String, outcome: &Outcome) {
             format_args!("<p class=\"faint\">Note: {}</p>\n", escape(remark)),
         );
     }
+}
+
+fn write_timeline(html: &mut String, timeline: &Timeline) -> Result<(), String> {
+    if let Some(svg) = plot::draw_timeline(timeline)? {
+        append_html(
+            html,
+            format_args!(
+                "<h2>Latency over time</h2>\n<p>The orange line is the slowest command of each {}, \
+                 and the blue line is the mean. Pauses are shaded.</p>\n\
+                 <div class=\"wide\">{svg}</div>\n",
+                quantity(timeline.interval_ms, "ms")
+            ),
+        );
+    }
+    let summary = escape(&timeline.describe_pauses());
+    append_html(
+        html,
+        format_args!("<h2>Pauses</h2>\n<p>Result: {summary}.</p>\n<ol>\n"),
+    );
+    for pause in &timeline.pauses {
+        append_html(
+            html,
+            format_args!("<li>{}</li>\n", escape(&pause.describe())),
+        );
+    }
+    let survival = &timeline.survival;
+    append_html(
+        html,
+        format_args!(
+            "</ol>\n<h2>What would have survived</h2>\n<p>Result: {}.</p>\n<dl>\n",
+            escape(&survival.describe())
+        ),
+    );
+    for one in &survival.profiles {
+        write_definition(html, &escape(&one.profile), &survival.describe_profile(one));
+    }
+    html.push_str("</dl>\n");
+    Ok(())
 }
 
 fn write_phases(html: &mut String, series: &[Series]) -> Result<(), String> {
@@ -320,6 +362,7 @@ mod tests {
             bench: "failover".to_owned(),
             conditions: Conditions::now("d", "iscsi", &identity, None),
             series: vec![series],
+            timeline: None,
             checks: Vec::new(),
             peers: Vec::new(),
             remarks: Vec::new(),

@@ -1,12 +1,14 @@
-//! SVG plots of distributions and takeover phases.
+//! SVG plots of distributions, takeover phases and latency over time.
 
 use super::wording::{quantity, scenario_and_metric, symbol};
+use crate::bench::disk::timeline::Timeline;
 use crate::bench::series::Series;
 use crate::contest::phases::NAMES;
 use plotters::prelude::*;
 
 const BARS_WIDTH: u32 = 960;
 const CURVE_SIZE: (u32, u32) = (320, 210);
+const TIMELINE_SIZE: (u32, u32) = (960, 300);
 const FONT: (&str, u32) = ("sans-serif", 16);
 
 /// Maximum number of steps in a curve. Finer steps would be smaller than a pixel.
@@ -126,6 +128,63 @@ pub(super) fn draw_waterfall(bars: &[Bar]) -> Result<String, String> {
         area.present().map_err(|error| error.to_string())?;
     }
     Ok(svg)
+}
+
+/// Draws the mean and the worst latency over time, and shades the pauses. Returns `None` if there
+/// is nothing to draw.
+pub(super) fn draw_timeline(timeline: &Timeline) -> Result<Option<String>, String> {
+    let seconds = |index: usize| index as f64 * timeline.interval_ms / 1e3;
+    let end = seconds(timeline.intervals.len());
+    let points = timeline.intervals.iter().enumerate();
+    let points = points.filter_map(|(index, one)| {
+        let values = [one.mean_ms()?, one.max_ms].map(|value| value.clamp(1e-3, 1e9));
+        Some((seconds(index), values))
+    });
+    let points = Vec::from_iter(points);
+    if points.is_empty() || !(1e-6..1e9).contains(&end) {
+        return Ok(None);
+    }
+    let values = || points.iter().flat_map(|(_, values)| *values);
+    let least = values().fold(f64::MAX, f64::min) / 2.0;
+    let most = values().fold(0.0, f64::max) * 2.0;
+    let mut svg = String::new();
+    {
+        let area = SVGBackend::with_string(&mut svg, TIMELINE_SIZE).into_drawing_area();
+        let mut chart = ChartBuilder::on(&area)
+            .margin(10)
+            .margin_right(20)
+            .x_label_area_size(40)
+            .y_label_area_size(80)
+            .build_cartesian_2d(0.0..end, (least..most).log_scale())
+            .map_err(|error| error.to_string())?;
+        chart
+            .configure_mesh()
+            .max_light_lines(0)
+            .bold_line_style(BLACK.mix(0.1))
+            .label_style(FONT)
+            .x_label_formatter(&tick_label)
+            .y_label_formatter(&tick_label)
+            .x_desc("s since the start")
+            .y_desc("ms (logarithmic)")
+            .draw()
+            .map_err(|error| error.to_string())?;
+        let pauses = timeline.pauses.iter().map(|pause| {
+            let [from, to] =
+                [pause.at_ms, pause.at_ms + pause.length_ms].map(|ms| (ms / 1e3).clamp(0.0, end));
+            Rectangle::new([(from, least), (to, most)], COLOURS[3].mix(0.2).filled())
+        });
+        chart
+            .draw_series(pauses)
+            .map_err(|error| error.to_string())?;
+        for (line, colour) in COLOURS.iter().enumerate().take(2) {
+            let line = points.iter().map(|(at, values)| (*at, values[line]));
+            chart
+                .draw_series(LineSeries::new(line, colour.stroke_width(2)))
+                .map_err(|error| error.to_string())?;
+        }
+        area.present().map_err(|error| error.to_string())?;
+    }
+    Ok(Some(svg))
 }
 
 /// Draws the cumulative distribution of a series, unless it has fewer than two distinct values.

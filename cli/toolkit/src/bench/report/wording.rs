@@ -85,6 +85,8 @@ impl<'a> Headline<'a> {
                 .filter(|check| check.failed > 0)
                 .count(),
         );
+        let paused = outcome.timeline.as_ref();
+        let paused = paused.filter(|timeline| !timeline.pauses.is_empty());
         let verdict = match longest {
             _ if failed > 0 => format!("Failed: {failed} of {checks} safety checks did not hold"),
             None => format!("Incomplete: no {subject} was measured"),
@@ -94,6 +96,9 @@ impl<'a> Headline<'a> {
                 quantity(summary.max, &series.unit)
             ),
         };
+        let verdict = paused.map_or(verdict, |one| {
+            format!("Measured: {}", one.describe_pauses())
+        });
         Self {
             is_good: failed == 0 && !figures.is_empty(),
             verdict,
@@ -109,7 +114,7 @@ pub(super) fn symbol(unit: &str) -> &str {
 }
 
 /// Formats a value with its unit.
-pub(super) fn quantity(value: f64, unit: &str) -> String {
+pub(in crate::bench) fn quantity(value: f64, unit: &str) -> String {
     if unit == "ms" && value >= 1000.0 {
         return format!("{:.2} s", value / 1000.0);
     }

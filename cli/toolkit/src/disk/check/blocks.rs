@@ -2,6 +2,7 @@
 
 use super::block_device;
 use super::io_outcome::IoOutcome;
+use crate::common::exit::Failure;
 use crate::disk::session::{PathAttention, Session};
 use quorum_arbiter::block::content;
 use scsi::device::Data;
@@ -40,6 +41,13 @@ impl DiskEnds {
     pub(super) fn recognised_content(&self) -> Vec<&'static str> {
         content::describe_content(&self.head, &self.tail, self.disk_bytes)
     }
+}
+
+/// Returns whether both ends of the disk have only zeros.
+pub(crate) fn has_blank_ends(session: &mut Session) -> Result<bool, Failure> {
+    let ends = DiskEnds::read(session, &mut Vec::new());
+    let ends = ends.map_err(|outcome| outcome.failure(session.name()))?;
+    Ok(!ends.head.is_empty() && ends.head.iter().chain(&ends.tail).all(|byte| *byte == 0))
 }
 
 fn read_range(

@@ -24,6 +24,7 @@ mod second;
 pub(crate) mod table;
 mod trial;
 
+pub(crate) use blocks::has_blank_ends;
 pub(super) use remote::serve;
 
 use super::aptpl::Aptpl as AptplBit;
