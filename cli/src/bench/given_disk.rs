@@ -7,6 +7,7 @@
 use super::{Args, MODE, NODE_COUNT, fail_if_interrupted};
 use qctl_toolkit::bench::leftovers::{LUN_RESET, Leftovers};
 use qctl_toolkit::bench::plan::refusals;
+use qctl_toolkit::bench::speed;
 use qctl_toolkit::bench::test_disk::TestDisk;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
@@ -51,6 +52,8 @@ pub(super) fn approve(
 ) -> Result<bool, Failure> {
     let mut refusals = inspect_names(disk, context)?;
     let mut session = open(disk.name(), context)?;
+    let is_dry_run = args.consent.dry_run;
+    speed::check(&mut session, args.profile.0, MODE, is_dry_run, context)?;
     let condition = Condition::with_admission(&mut session, 0);
     let mut remedy = None;
     if refusals.is_empty() {

@@ -67,6 +67,18 @@ fn a_benchmark_without_a_measurement_fails() {
 }
 
 #[test]
+fn a_disk_that_is_too_slow_is_refused_with_a_profile_that_fits() {
+    let disk = Disk::serve_with_qctl(&["--fault=PR-IN: delay 400ms"]);
+    let error = &result_of(&mut disk.bench("failover DISK --yes"), 36)["error"];
+    let printed = error.to_string();
+    assert!(
+        printed.contains("the profile default allows 77 ms"),
+        "{printed}"
+    );
+    assert!(printed.contains("--profile classic"), "{printed}");
+}
+
+#[test]
 fn failed_commands_are_counted() {
     let disk = Disk::serve_with_qctl(&[]);
     let mut bench = disk.bench("disk emu:q --runs 9 --fault");

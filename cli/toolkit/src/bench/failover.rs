@@ -48,7 +48,7 @@ Examples:
 
 Exits with 36 if a deposed owner kept acting as the owner or did not exit with
 106. Also exits with 36 if a healthy owner lost the disk, which means that this
-host is too busy for the profile.")]
+host is too busy for the profile, and at once if the disk is too slow for it.")]
 pub(super) struct Args {
     /// Number of failovers for each cause
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=100_000))]

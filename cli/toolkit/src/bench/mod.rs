@@ -8,6 +8,7 @@
 //! | [`failover`] | takeover with the owner killed, stopped, or cut off |
 //! | [`report`] | an HTML page with plots, from a benchmark's JSON output |
 //! | [`test_disk`] | the disk under test, and confirmation if it is a real disk |
+//! | [`speed`] | whether the disk is fast enough for the profile |
 //! | [`plan`], [`leftovers`] | what a benchmark changes on the disk, and the cleanup afterwards |
 //! | [`contender_pool`], [`node`] | the contenders of a run |
 //! | [`remote`] | a contender on another host |
@@ -34,6 +35,7 @@ mod proxy;
 mod remote;
 pub mod report;
 pub mod series;
+pub mod speed;
 pub mod test_disk;
 
 use crate::arbitrate::setup::{ModeArg, ProfileArg};

@@ -8,7 +8,7 @@
 use super::leftovers::Leftovers;
 use super::node::ContenderOptions;
 use super::remote::{Destination, LOCAL_NODE, Remote};
-use super::{Contended, plan};
+use super::{Contended, plan, speed};
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::{self, SlowNotice};
 use crate::common::words::quoted;
@@ -75,6 +75,10 @@ impl TestDisk {
             Some(other) => Self::open_on_both_hosts(&args.disks, other, &options, &context.global)?,
         };
         let mut session = site.open_session(context)?;
+        if !site.is_temporary() {
+            let (profile, is_dry_run) = (args.profile.0, args.consent.dry_run);
+            speed::check(&mut session, profile, args.mode()?, is_dry_run, context)?;
+        }
         let plan = plan::build(args, &site, &mut session)?;
         let mut consent = args.consent.clone();
         consent.yes |= site.is_emulated_here() && other.is_none();

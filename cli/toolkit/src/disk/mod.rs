@@ -7,6 +7,7 @@
 //! * [`guard`], [`plan`], [`change`]: safety guards, confirmation, and executing a change.
 //! * [`aptpl`], [`temporary_key`]: the APTPL bit of a REGISTER; keys that last for one command.
 //! * [`admission`], [`exclusion`]: the tests that a quorum disk must pass.
+//! * [`round_trip`]: how long the disk takes for a command.
 //! * [`parallel`]: runs a job on many disks at once.
 //!
 //! Every other file or directory in this module implements one subcommand.
@@ -35,6 +36,7 @@ pub mod plan;
 pub(crate) mod pr;
 mod recorded;
 mod reset;
+pub mod round_trip;
 mod scsi2;
 pub mod session;
 pub(crate) mod show;
