@@ -9,6 +9,7 @@ use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_ST
 use crate::common::schema::{ModeName, ProfileName};
 use crate::common::table::{Column, Table, styled};
 use crate::disk::times::solve;
+use quorum_arbiter::internal::disk_fit::{self, Fit};
 use quorum_protocol::arbitration::Mode;
 use quorum_protocol::times::internal::Profile;
 use quorum_protocol::times::{Demand, Measured, Times, check_measurements};
@@ -93,8 +94,21 @@ impl Args {
             nodes: self.nodes.unwrap_or(5),
         };
         context.output.report(&page)?;
+        let took = self.measured_round_trip.unwrap_or_default();
+        let text = format!("the disk {}", disk_fit::describe(&solved, took));
+        match Fit::of(&solved, took) {
+            Fit::Good => {}
+            Fit::Marginal => context.output.message(&format!("warning: {text}")),
+            Fit::TooSlow => {
+                let next = match disk_fit::better_profile(&solved, took) {
+                    Some(better) => format!("use --profile {}, or a faster disk", better.name()),
+                    None => "choose slower timings with --takeover, or a faster disk".to_owned(),
+                };
+                return Err(Failure::new(Exit::No, text, next));
+            }
+        }
         let measured = Measured {
-            round_trip: self.measured_round_trip.unwrap_or_default(),
+            round_trip: took.min(solved.round_trip),
             lateness: self.measured_lateness.unwrap_or_default(),
         };
         check_measurements(&solved, self.mode, &measured).map_err(|why| {

@@ -6,6 +6,7 @@ use crate::common::exit::Failure;
 use crate::common::schema::{ModeName, ProfileName};
 use crate::common::timer_probe::TimerProbe;
 use crate::disk::session::Session;
+use quorum_arbiter::internal::disk_fit::{self, Fit};
 use quorum_protocol::arbitration::Mode;
 use quorum_protocol::times::Times;
 use quorum_protocol::times::internal::Profile;
@@ -24,6 +25,9 @@ const SAMPLING_TIME_MAX: Duration = Duration::from_secs(10);
 /// short to reveal timer delays.
 const PROBE_TIME_MIN: Duration = Duration::from_millis(500);
 
+/// The name of the constraint that a disk misses if it is too slow.
+const ROUND_TRIP_LIMIT: &str = "round-trip-limit";
+
 /// Round-trip times for reading the disk's state, as the owner does in each reservation check.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Latency {
@@ -38,6 +42,7 @@ pub(super) struct Latency {
 pub(super) struct ProfileFit {
     profile: Profile,
     mode: Mode,
+    round_trip: Duration,
     /// The timing inequality with the least slack. `slack_us` gives the amount of slack.
     tightest: &'static str,
     slack_us: i64,
@@ -62,6 +67,8 @@ pub(super) struct FitSummary {
     #[schemars(with = "ModeName")]
     mode: &'static str,
     carries: bool,
+    /// Whether the disk is slower than the profile expects, but not too slow.
+    marginal: bool,
     /// The timing inequality with the least slack.
     tightest: &'static str,
     slack_us: i64,
@@ -103,34 +110,41 @@ impl Latency {
         self.percentile(100)
     }
 
-    /// Evaluates each profile's timing constraints. Uses the worst measured round trip and timer
-    /// delay instead of the values that the profile assumes.
+    /// Rates the worst measured round trip for each profile, and evaluates the profile's timing
+    /// constraints with the measured timer delay.
     pub(super) fn evaluate_profiles(&self, modes: &[Mode]) -> Vec<ProfileFit> {
-        let mut list = Vec::new();
-        for &mode in modes {
-            for profile in Profile::ALL {
-                let times = Times {
-                    round_trip: self.worst(),
-                    lateness: self.lateness,
-                    ..profile.times(mode)
-                };
-                let tightest = times
-                    .check(mode)
-                    .into_iter()
-                    .min_by_key(|inequality| (inequality.holds(), inequality.slack_us()));
-                list.extend(tightest.map(|inequality| ProfileFit {
-                    profile,
-                    mode,
-                    tightest: inequality.name,
-                    slack_us: if inequality.holds() {
-                        inequality.slack_us()
-                    } else {
-                        inequality.slack_us().min(-1)
-                    },
-                }));
-            }
-        }
-        list
+        let pairs = modes
+            .iter()
+            .flat_map(|mode| Profile::ALL.map(|profile| (profile, *mode)));
+        pairs
+            .filter_map(|(profile, mode)| self.evaluate(profile, mode))
+            .collect()
+    }
+
+    fn evaluate(&self, profile: Profile, mode: Mode) -> Option<ProfileFit> {
+        let (assumed, round_trip) = (profile.times(mode), self.worst());
+        let (tightest, slack_us) = if Fit::of(&assumed, round_trip) == Fit::TooSlow {
+            let excess = round_trip.saturating_sub(disk_fit::round_trip_limit(&assumed));
+            let excess_us = i64::try_from(excess.as_micros()).unwrap_or(i64::MAX);
+            (ROUND_TRIP_LIMIT, -excess_us.max(1))
+        } else {
+            let times = Times {
+                round_trip: round_trip.min(assumed.round_trip),
+                lateness: self.lateness,
+                ..assumed
+            };
+            let inequalities = times.check(mode).into_iter();
+            let one = inequalities.min_by_key(|one| (one.holds(), one.slack_us()))?;
+            let most = if one.holds() { i64::MAX } else { -1 };
+            (one.name, one.slack_us().min(most))
+        };
+        Some(ProfileFit {
+            profile,
+            mode,
+            round_trip,
+            tightest,
+            slack_us,
+        })
     }
 
     pub(super) fn summary(&self) -> LatencySummary {
@@ -163,11 +177,16 @@ impl ProfileFit {
         self.slack_us >= 0
     }
 
+    fn fit(&self) -> Fit {
+        Fit::of(&self.profile.times(self.mode), self.round_trip)
+    }
+
     pub(super) fn summary(&self) -> FitSummary {
         FitSummary {
             profile: self.profile.name(),
             mode: self.mode.name(),
             carries: self.holds(),
+            marginal: self.fit() == Fit::Marginal,
             tightest: self.tightest,
             slack_us: self.slack_us,
         }
@@ -176,7 +195,18 @@ impl ProfileFit {
     /// Describes the result in one line.
     pub(super) fn describe(&self) -> String {
         let (profile, mode) = (self.profile.name(), self.mode.name());
-        if self.holds() {
+        let times = self.profile.times(self.mode);
+        let took = format_duration(self.round_trip);
+        if self.fit() == Fit::TooSlow {
+            let limit = format_duration(disk_fit::round_trip_limit(&times));
+            format!("{profile} ({mode}): no, a command took {took}, but the limit is {limit}")
+        } else if self.holds() && self.fit() == Fit::Marginal {
+            let expected = times.round_trip.as_millis();
+            format!(
+                "{profile} ({mode}): yes, with a warning: a command took {took}, but {expected} ms \
+                 are expected"
+            )
+        } else if self.holds() {
             let room = format_duration(Duration::from_micros(self.slack_us.unsigned_abs()));
             format!(
                 "{profile} ({mode}): yes, with {room} to spare in timing constraint {}",
@@ -231,8 +261,9 @@ mod tests {
                 .collect()
         };
         assert_eq!(supported(1), ["classic", "medium", "default", "fast"]);
-        assert_eq!(supported(20), ["classic", "medium", "default"]);
-        assert_eq!(supported(60), ["classic", "medium"]);
+        assert_eq!(supported(60), ["classic", "medium", "default"]);
+        assert_eq!(supported(200), ["classic", "medium"]);
+        assert_eq!(supported(400), ["classic"]);
         assert_eq!(supported(2000), [""; 0]);
     }
 
