@@ -59,11 +59,16 @@ pub(super) fn next_steps(
         )];
     }
     if status.owner.is_none() {
+        // The steps for a lost disk would mislead.
+        if let Some(step) = slow_disk_step(findings) {
+            return vec![step];
+        }
         steps = quorum_advice::steps_without_owner(status);
         if !steps.is_empty() {
             return steps;
         }
     }
+    steps.extend(slow_disk_step(findings));
     if findings.first(Kind::Behind).is_some() {
         steps.push("try again in a moment, or on another node".to_owned());
     }
@@ -200,6 +205,19 @@ fn maintenance_steps(status: &Status, findings: &Findings) -> impl Iterator<Item
     // The instances of a group share one command.
     let start: BTreeSet<String> = start.collect();
     unhold.chain(start.into_iter().take(GROUPS_MAX))
+}
+
+fn slow_disk_step(findings: &Findings) -> Option<String> {
+    let profile = findings
+        .first(Kind::DiskSlow)?
+        .details
+        .get("suggested_profile");
+    Some(match profile.and_then(|name| name.as_str()) {
+        Some(name) => {
+            format!("make the quorum disk faster, or run: qctl cluster set profile={name}")
+        }
+        None => "make the quorum disk faster, because no profile allows its latency".to_owned(),
+    })
 }
 
 fn certificate_step(findings: &Findings) -> Option<String> {

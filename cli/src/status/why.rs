@@ -16,6 +16,7 @@ use qctl_toolkit::common::table::{Column, Table, styled};
 use quorum::service::events::Event;
 use quorum::service::node::{Condition, ParentGroup, Status, StatusWithHealth};
 use quorum::service::requests::GetEvents;
+use quorum_core::internal::Kind;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -340,6 +341,15 @@ impl Report for Reasons {
                 table.row(&[&styled(DETAIL_STYLE, time), &one.text]);
             }
             table.write_for(screen, page)?;
+        }
+        // A slow disk can be the cause of anything above, whichever node has measured it.
+        let conditions = self.conditions.iter().flatten();
+        let slow = Vec::from_iter(conditions.filter(|one| one.kind == Kind::DiskSlow.name()));
+        let is_shown =
+            |one: &&Condition| self.reasons.iter().any(|shown| shown.name == one.subject);
+        if let Some(first) = slow.first().filter(|_| !slow.iter().any(is_shown)) {
+            writeln!(page)?;
+            screen.write_line(page, "", &first.text)?;
         }
         self.printed.write(screen, page)
     }

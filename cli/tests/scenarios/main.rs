@@ -59,6 +59,7 @@ mod secrets;
 #[path = "../common/shortage.rs"]
 mod shortage;
 mod sick_host;
+mod slow_disk;
 mod to_hosted_disks;
 mod topology;
 mod troubleshooting;

@@ -88,7 +88,8 @@ fn warnings(world: &World, host: &str) -> Vec<Value> {
     let warnings = findings.filter(|one| one["good"] == true && !one["next"].is_null());
     // This one depends on the limits of the user who runs the tests. `sick_host` covers it.
     let is_about_locking = |one: &Value| one["next"].as_str().unwrap().contains("CAP_IPC_LOCK");
-    let others = warnings.filter(|one| !is_about_locking(one));
+    // The latencies depend on the machine's load.
+    let others = warnings.filter(|one| !is_about_locking(one) && one["about"] != "times");
     others.cloned().collect()
 }
 

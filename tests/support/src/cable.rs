@@ -1,8 +1,9 @@
-//! A TCP proxy on loopback that can fall silent, like a pulled cable.
+//! A TCP proxy on loopback that can fall silent, like a pulled cable, or delay replies.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::Duration;
 
 /// A path to a server. While it is pulled, it holds back all data.
 #[derive(Clone, Debug)]
@@ -11,6 +12,7 @@ pub struct Cable {
     pub address: SocketAddr,
     /// The server for new connections, or `None` while the cable is pulled.
     server: Arc<(Mutex<Option<SocketAddr>>, Condvar)>,
+    reply_delay: Arc<Mutex<Duration>>,
 }
 
 impl Cable {
@@ -23,6 +25,7 @@ impl Cable {
         let cable = Self {
             address: listener.local_addr()?,
             server: Arc::new((Mutex::new(Some(server)), Condvar::new())),
+            reply_delay: Arc::default(),
         };
         let proxy = cable.clone();
         std::thread::spawn(move || {
@@ -42,6 +45,21 @@ impl Cable {
     /// Resumes forwarding. New connections go to `server`.
     pub fn plug_into(&self, server: SocketAddr) {
         self.set(Some(server));
+    }
+
+    /// Holds back everything that the server sends for this long.
+    pub fn delay_replies(&self, delay: Duration) {
+        *self
+            .reply_delay
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = delay;
+    }
+
+    fn reply_delay(&self) -> Duration {
+        *self
+            .reply_delay
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     fn set(&self, server: Option<SocketAddr>) {
@@ -65,13 +83,16 @@ impl Cable {
 
     fn connect(&self, near: &TcpStream) -> io::Result<()> {
         let far = TcpStream::connect(self.wait_until_plugged())?;
-        for (from, to) in [(near, &far), (&far, near)] {
+        for (from, to, is_reply) in [(near, &far, false), (&far, near, true)] {
             to.set_nodelay(true)?;
             let (cable, mut from, mut to) = (self.clone(), from.try_clone()?, to.try_clone()?);
             std::thread::spawn(move || {
                 let mut buffer = vec![0; 1 << 16];
                 while let Ok(count @ 1..) = from.read(&mut buffer) {
                     cable.wait_until_plugged();
+                    if is_reply {
+                        std::thread::sleep(cable.reply_delay());
+                    }
                     if to.write_all(&buffer[..count]).is_err() {
                         break;
                     }

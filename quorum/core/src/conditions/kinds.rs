@@ -109,6 +109,8 @@ kinds! {
             "A node owns the quorum disk."
         DiskNotResponding "disk-not-responding" Takeover Degraded
             "Every quorum disk responds."
+        DiskSlow "disk-slow" Takeover Degraded
+            "Every quorum disk is fast enough for the profile."
         CannotContend "cannot-contend" Takeover Degraded
             "Nothing keeps a node from taking the quorum disk."
         OwnerUnstable "owner-unstable" Running Degraded

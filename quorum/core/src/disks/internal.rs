@@ -122,8 +122,8 @@ impl WriteFailure {
             Stage::LevelTooLow => "cannot give way, because the cluster is below level 4",
         };
         format!(
-            "{name} cannot write the log on the quorum {disks} ({}) and {action}. Check the MTU of \
-             the path, and that the storage is writable and has free space",
+            "{name} cannot write the log on the quorum {disks} ({}) and {action}. Check that the \
+             storage is fast enough, is writable and has free space, and the MTU of the path",
             self.why
         )
     }

@@ -132,6 +132,11 @@ impl Facts<'_> {
             Some(isolated) => lines.push((worst, isolated.text.clone())),
             None => lines.extend(self.machine_lines()),
         }
+        // A slow disk causes the lines that follow, and one node's measurement stands for all.
+        lines.extend(
+            self.first(Kind::DiskSlow)
+                .map(|one| (worst, one.text.clone())),
+        );
         let own = self.problems.iter();
         let mut rest = Vec::from_iter(own.filter_map(|one| self.own_line(one, worst)));
         rest.extend(self.down_line().map(|text| (Severity::Down, text)));
@@ -155,7 +160,9 @@ impl Facts<'_> {
     fn own_line(&self, problem: &Problem<'_>, worst: Severity) -> Option<Line> {
         let Problem { condition, text } = problem;
         match condition.kind {
-            Kind::ClusterStopped | Kind::GroupDown | Kind::NoFailoverTarget => None,
+            Kind::ClusterStopped | Kind::GroupDown | Kind::NoFailoverTarget | Kind::DiskSlow => {
+                None
+            }
             Kind::NoOwner if self.first(Kind::NoQuorum).is_some() => (condition.severity
                 < Severity::Down)
                 .then(|| (condition.severity, "running groups continue".to_owned())),

@@ -124,6 +124,7 @@ impl Condition {
             Details::Node(details) => details.object(),
             Details::Disk(_) => String::new(),
             Details::Group(details) => details.object().to_owned(),
+            Details::Reported(NodeFault::SlowDisk(fault)) => fault.disk.clone(),
             Details::Reported(_) => self.text(),
         }
     }

@@ -90,7 +90,7 @@ impl Hosting {
 
 /// Returns the set of quorum disks. If the cluster has only ever had one shared disk, the set
 /// contains just that disk.
-fn shared_set(cx: &Context) -> Option<DiskSet> {
+pub(crate) fn shared_set(cx: &Context) -> Option<DiskSet> {
     let cluster = &cx.node.views().cluster;
     cluster.disks.clone().or_else(|| {
         let wwid = cluster.disk.clone().filter(|_| !cx.seat.without_disk)?;

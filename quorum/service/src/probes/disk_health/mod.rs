@@ -1,14 +1,16 @@
 //! Finds this node's faults in using the quorum disks: lost paths, an unwritable or damaged log,
-//! and a reservation that does not exclude it.
+//! a disk that is too slow, and a reservation that does not exclude it.
 
 mod exclusion;
 mod known_paths;
 mod monitor;
+mod speed;
 mod verdict;
 
 use crate::base::Context;
 use crate::base::conditions::reported::log_damage;
 use crate::base::conditions::reported::quorum_disk::{Fault, Symptom};
+use crate::base::conditions::reported::slow_disk;
 use crate::base::node_faults::{NodeFault, Reporter};
 use crate::base::schedule::{Part, Topics, Wait};
 use crate::disks::Disks;
@@ -21,6 +23,7 @@ use quorum_core::disks::internal::{log_faults, write_failure};
 use quorum_core::internal::Probe;
 use quorum_core::membership::Role;
 use scsi::disk::internal::Attentions;
+use speed::SpeedProbes;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -39,6 +42,7 @@ pub(crate) struct DiskHealth {
     next_check: Instant,
     /// The monitors of the shared disks, by world-wide name.
     monitors: BTreeMap<String, PathMonitor>,
+    speed: SpeedProbes,
 }
 
 impl Part for DiskHealth {
@@ -50,17 +54,20 @@ impl Part for DiskHealth {
         wait.on(Topics::DISKS | Topics::DATABASE | Topics::STANDING);
         wait.at_most_every(RUN_INTERVAL_MIN);
         let damage = damaged_logs(cx, disks);
-        // A refused claim also counts as a failed write, whose advice would mislead.
+        let slow = self.speed.poll(cx, disks, wait);
+        let is_too_slow = slow.iter().any(slow_disk::Fault::is_too_slow);
+        // A refused claim and a slow disk also cause failed writes, whose advice would mislead.
         let is_refused = damage.iter().any(log_damage::Fault::blocks_takeover);
-        let unwritable = log_fault(cx).filter(|_| !is_refused);
+        let unwritable = log_fault(cx).filter(|_| !is_refused && !is_too_slow);
         let faults = unwritable
             .into_iter()
             .chain(self.path_faults(cx, disks, wait));
         let faults = faults.chain(unregistered_paths(disks));
         let damage = damage.into_iter().map(NodeFault::LogDamage);
+        let slow = slow.into_iter().map(NodeFault::SlowDisk);
         cx.node_faults.set(
             Reporter::QuorumDisks,
-            damage.chain(faults.map(NodeFault::QuorumDisk)),
+            damage.chain(slow).chain(faults.map(NodeFault::QuorumDisk)),
         );
     }
 }

@@ -3,7 +3,9 @@
 use super::Finding;
 use super::findings::Comparison;
 use crate::base::conditions::{Condition, Details};
+use quorum_arbiter::internal::disk_fit::Fit;
 use quorum_core::internal::{Kind, Subject};
+use std::time::Duration;
 
 /// Maximum number of findings that repeat the status. The nodes' own faults are all listed.
 const REPEATED_MAX: usize = 20;
@@ -14,6 +16,9 @@ impl Comparison<'_> {
         for condition in conditions {
             let name = condition.subject.name();
             if let Details::Reported(fault) = &condition.details {
+                if condition.kind == Kind::DiskSlow && self.has_found_slow_disk(name) {
+                    continue;
+                }
                 let wording = fault.wording();
                 findings.push(failure(
                     wording.topic(),
@@ -36,6 +41,13 @@ impl Comparison<'_> {
             let text = format!("the status has {} conditions in all", others.len());
             findings.push(failure("status", text, "qctl why".to_owned()));
         }
+    }
+
+    /// Returns whether the self-check of `node` has found the only quorum disk too slow.
+    fn has_found_slow_disk(&self, node: &str) -> bool {
+        let took = self.replies.get(node).map(|reply| reply.self_check.disk_us);
+        let fit = took.map(|us| Fit::of(&self.times.arbitration, Duration::from_micros(us)));
+        self.views.cluster.disks.is_none() && fit == Some(Fit::TooSlow)
     }
 
     /// Returns whether the nodes' self-checks have a failed finding for the same fault.

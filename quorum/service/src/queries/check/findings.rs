@@ -3,13 +3,17 @@
 use super::Finding;
 use super::self_check::Look;
 use crate::base::conditions::NodeDetails;
+use crate::base::conditions::reported::slow_disk;
 use crate::disks;
 use crate::history::latency::fast_profile_finding;
 use quorum_api::documents::Versions;
+use quorum_arbiter::internal::disk_fit::{self, Fit};
 use quorum_core::times::ClusterTimes;
+use quorum_core::times::internal::Profile;
 use quorum_core::views::DiskSet;
 use quorum_core::views::Views;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// Maximum tolerated skew between wall clocks. Ordering never depends on clocks, but operators
 /// compare the times of events.
@@ -88,7 +92,9 @@ impl Comparison<'_> {
                 .collect()
         });
         let latencies = self.self_checks().map(|(node, one)| (node, one.latencies));
-        let fast = fast_profile_finding(self.times, !self.timing_issues().is_empty(), latencies);
+        let is_slow = self.disks_rated(Fit::Marginal).next().is_some();
+        let wants_slower = is_slow || !self.timing_issues().is_empty();
+        let fast = fast_profile_finding(self.times, wants_slower, latencies);
         let findings = parts.flatten().chain(fast).chain(self.takeover_findings());
         let certificates = self
             .self_checks()
@@ -204,22 +210,39 @@ impl Comparison<'_> {
                     format!("qctl node leave {node}, then rejoin that node"),
                 ));
             }
-            for (what, took, limit) in [
-                ("the quorum disk took", self_check.disk_us, times.round_trip),
-                ("a timer was late by", self_check.late_us, times.lateness),
-            ] {
-                if u128::from(took) > limit.as_micros() {
-                    let text = format!(
-                        "on {node}, {what} {} ms, but profile \"{profile}\" allows only {} ms",
-                        took / 1000,
-                        limit.as_millis()
-                    );
-                    let next = "reduce the load on the machine or disk, or use a cluster with slower timings: qctl sim times";
-                    troubles.push(Issue(text, next.to_owned()));
+            let late = Duration::from_micros(self_check.late_us);
+            if late > times.lateness {
+                let text = format!(
+                    "on {node}, a timer was late by {} ms, but profile \"{profile}\" allows only {} ms",
+                    late.as_millis(),
+                    times.lateness.as_millis()
+                );
+                let mut next = "reduce the load on the machine".to_owned();
+                let allows = |one: &Profile| late <= one.times(self.times.mode).lateness;
+                if let Some(slower) = Profile::ALL.into_iter().rfind(allows) {
+                    next += &format!(", or run: qctl cluster set profile={}", slower.name());
                 }
+                troubles.push(Issue(text, next));
             }
         }
+        let too_slow = self.disks_rated(Fit::TooSlow);
+        troubles.extend(too_slow.map(|(text, next)| Issue(text, next)));
         troubles
+    }
+
+    /// Returns a text and a next step for each node on which the quorum disk has this rating.
+    pub(super) fn disks_rated(&self, fit: Fit) -> impl Iterator<Item = (String, String)> {
+        let times = &self.times.arbitration;
+        self.self_checks().filter_map(move |(node, self_check)| {
+            let took = Duration::from_micros(self_check.disk_us);
+            (Fit::of(times, took) == fit).then(|| {
+                let text = format!(
+                    "on {node}, the quorum disk {}",
+                    disk_fit::describe(times, took)
+                );
+                (text, slow_disk::advice(times, took))
+            })
+        })
     }
 
     fn clock_issues(&self) -> Vec<Issue> {
@@ -418,6 +441,26 @@ mod tests {
             "networks: b receives no heartbeats from a at 192.0.2.1:3343",
         ];
         assert_eq!(reported_problems(disk), expected);
+    }
+
+    #[test]
+    fn a_slow_disk_is_a_warning_until_it_is_too_slow() {
+        let finding = |disk_us| {
+            let all = findings_with(Look {
+                disk_us,
+                ..healthy_check()
+            });
+            let one = all
+                .into_iter()
+                .find(|one| one.text.contains("disk takes"))?;
+            Some((
+                one.good,
+                one.next?.ends_with("qctl cluster set profile=medium"),
+            ))
+        };
+        assert_eq!(finding(20_000), None);
+        assert_eq!(finding(40_000), Some((true, true)));
+        assert_eq!(finding(200_000), Some((false, true)));
     }
 
     #[test]

@@ -16,6 +16,7 @@ use scsi::disk::Options;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -30,8 +31,12 @@ const SELF_CHECK_TIMEOUT: Duration = Duration::from_millis(3500);
 /// Minimum time that must remain before the self-check starts timing a takeover's disk reads.
 const REHEARSAL_TIME_MIN: Duration = Duration::from_secs(2);
 
-/// Number of reads that measure the disk's latency.
-const LATENCY_READ_COUNT: usize = 10;
+/// Least and greatest number of reads that measure the disk's latency.
+const LATENCY_READS: RangeInclusive<usize> = 3..=10;
+
+/// Time after which the least number of reads is enough, so that a node with a slow disk still
+/// replies in time.
+const LATENCY_TIME_MAX: Duration = Duration::from_millis(300);
 
 /// Number of one-millisecond timers that measure timer lateness.
 const TIMER_SAMPLE_COUNT: usize = 50;
@@ -53,7 +58,7 @@ pub(crate) struct Look {
     pub(super) latencies: Option<crate::history::latency::WorstLatencies>,
     /// The world-wide name of the disk.
     pub(super) wwid: Option<String>,
-    /// The disk's slowest response time, in microseconds.
+    /// The disk's median response time, in microseconds.
     pub(super) disk_us: u64,
     /// Why the disk cannot be read.
     pub(super) disk_trouble: Option<String>,
@@ -126,7 +131,7 @@ impl Task {
             }
         }
         match read_disk(&self.seat) {
-            Ok((wwid, slowest)) => (result.wwid, result.disk_us) = (wwid, micros(slowest)),
+            Ok((wwid, took)) => (result.wwid, result.disk_us) = (wwid, micros(took)),
             Err(why) => result.disk_trouble = Some(why),
         }
         // Under SCSI-2 the owner's reservation keeps all other nodes from reading.
@@ -141,7 +146,7 @@ pub(super) fn micros(span: Duration) -> u64 {
     u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Returns the disk's world-wide name and its slowest response time.
+/// Returns the disk's world-wide name and its median response time.
 fn read_disk(seat: &Seat) -> Result<(Option<String>, Duration), String> {
     let options = Options {
         bound: DISK_TIMEOUT,
@@ -163,14 +168,17 @@ fn read_disk(seat: &Seat) -> Result<(Option<String>, Duration), String> {
     }
     let reader = Lun::on_disk(&mut disk, DISK_TIMEOUT).map_err(|why| why.to_string())?;
     let reader = reader.reader();
-    let mut slowest = Duration::ZERO;
-    for _ in 0..LATENCY_READ_COUNT {
+    let (mut samples, until) = (Vec::new(), Instant::now() + LATENCY_TIME_MAX);
+    while samples.len() < *LATENCY_READS.start()
+        || samples.len() < *LATENCY_READS.end() && Instant::now() < until
+    {
         let began = Instant::now();
         let read = reader.read_at(0, &mut [0; 4096]);
         read.map_err(|why| why.to_string())?;
-        slowest = slowest.max(began.elapsed());
+        samples.push(began.elapsed());
     }
-    Ok((disk.identity.wwid.clone(), slowest))
+    samples.sort();
+    Ok((disk.identity.wwid.clone(), samples[samples.len() / 2]))
 }
 
 fn measure_timer_lateness() -> Duration {

@@ -6,7 +6,9 @@
 use super::Finding;
 use super::findings::Comparison;
 use super::self_check::micros;
+use crate::base::conditions::reported::slow_disk;
 use crate::disks::driver::{Seat, measure_disk_times};
+use quorum_arbiter::internal::disk_fit::{Fit, round_trip_limit};
 use quorum_arbiter::internal::threads::map_concurrently;
 use quorum_core::database::Database;
 use quorum_core::times::ClusterTimes;
@@ -20,6 +22,9 @@ const ROUND_TRIPS_TO_REGISTER: u32 = 10;
 
 /// Total round trips until the first change is durable, not counting the read of the log.
 const ROUND_TRIPS_TO_WRITE: u32 = 36;
+
+/// Number of round trips that reading the log may take before the link counts as narrow.
+const ROUND_TRIPS_TO_READ: u32 = 40;
 
 /// What a node has measured on one disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -57,6 +62,11 @@ impl Timing {
         Duration::from_micros(self.round_trip_us)
     }
 
+    /// Returns whether round trips account for the time to read the log, and not a narrow link.
+    fn is_read_explained_by_latency(&self) -> bool {
+        Duration::from_micros(self.read_us) <= self.round_trip() * ROUND_TRIPS_TO_READ
+    }
+
     /// Estimates the time from the owner's failure until its groups may start elsewhere.
     fn estimate_takeover(&self, times: &ClusterTimes) -> Duration {
         let leases = times.lease + times.freeze + self.round_trip() * ROUND_TRIPS_TO_REGISTER;
@@ -87,33 +97,36 @@ impl Timing {
             round_trip.as_millis(),
             self.read_us / 1000
         );
-        let limit = times.arbitration.command_bound / 2;
+        let fit = Fit::of(&times.arbitration, round_trip);
+        let advice = slow_disk::advice(&times.arbitration, round_trip);
         let estimate = format!("a takeover needs {about} {:.1} s", takeover.as_secs_f64());
-        let (text, next) = if round_trip > limit {
-            let limit = limit.as_millis();
+        let (good, text, next) = if fit == Fit::TooSlow {
+            let limit = round_trip_limit(&times.arbitration).as_millis();
             (
+                false,
                 format!(
                     "a takeover may fail: {measured}, but the cluster's timings allow a round trip of {limit} ms"
                 ),
-                Some(
-                    "use a closer disk or witness, or a cluster with slower timings: qctl sim times",
-                ),
+                Some(advice),
             )
+        } else if fit == Fit::Marginal && self.is_read_explained_by_latency() {
+            (true, format!("{estimate}: {measured}"), Some(advice))
         } else if self.unfinished || takeover > Self::default().estimate_takeover(times) * 2 {
+            let narrow = "use a faster link to that disk; a witness must also run the same version as the nodes";
             (
+                false,
                 format!("{estimate}: {measured}"),
-                Some(
-                    "use a faster link to that disk; a witness must also run the same version as the nodes",
-                ),
+                Some(narrow.to_owned()),
             )
         } else {
-            (format!("{estimate}; the slowest path: {measured}"), None)
+            let text = format!("{estimate}; the slowest path: {measured}");
+            (true, text, (fit == Fit::Marginal).then_some(advice))
         };
         Finding {
             about: "times".to_owned(),
-            good: next.is_none(),
+            good,
             text,
-            next: next.map(str::to_owned),
+            next,
         }
     }
 }
@@ -161,6 +174,7 @@ mod tests {
         let near = "a takeover needs about 2.8 s; the slowest path: b reaches pi in 1 ms and reads its log in 3 ms";
         assert_eq!(evaluate_timing(1, 3, false), (true, near.to_owned()));
         assert!(evaluate_timing(50, 60, false).0);
+        assert!(evaluate_timing(60, 1400, true).0);
         let (good, text) = evaluate_timing(90, 100, false);
         assert!(
             !good && text.ends_with("allow a round trip of 77 ms"),

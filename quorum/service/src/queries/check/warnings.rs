@@ -3,6 +3,7 @@
 
 use super::Finding;
 use super::findings::Comparison;
+use quorum_arbiter::internal::disk_fit::Fit;
 use quorum_core::internal::{defeated_tolerances, suggested_tolerance};
 use quorum_core::views::Prefix;
 use quorum_resources::kinds::address::on_host;
@@ -49,6 +50,8 @@ impl Comparison<'_> {
             .chain(self.tolerance_warnings())
             .chain(self.memory_warnings())
             .chain(self.duplicate_warnings());
+        let slow = self.disks_rated(Fit::Marginal);
+        let others = others.chain(slow.map(|(text, next)| warning("times", text, next)));
         let others = others.chain(self.alert_warnings());
         let others = others.chain(super::unfenced::warnings(self.views));
         others.chain(self.unfinished_upgrade()).collect()

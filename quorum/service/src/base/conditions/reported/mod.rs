@@ -8,6 +8,7 @@ pub(crate) mod log_damage;
 pub(crate) mod overdue;
 pub(crate) mod quorum_disk;
 mod resource_type;
+pub(crate) mod slow_disk;
 pub(crate) mod standby;
 pub(crate) mod stray;
 pub(crate) mod teardown;
@@ -42,6 +43,7 @@ pub(crate) enum NodeFault {
     QuorumDisk(quorum_disk::Fault),
     Contention(contention::Fault),
     LogDamage(log_damage::Fault),
+    SlowDisk(slow_disk::Fault),
     FollowedFiles(followed::Fault),
     Standby(standby::Fault),
     DataPath(data_path::Fault),
@@ -61,6 +63,7 @@ impl NodeFault {
         match self {
             Self::QuorumDisk(_) => Kind::QuorumDiskPath,
             Self::LogDamage(_) => Kind::LogDamaged,
+            Self::SlowDisk(_) => Kind::DiskSlow,
             Self::FollowedFiles(_) => Kind::FollowedFiles,
             Self::Contention(fault) => fault.kind(),
             Self::Standby(_) => Kind::StandbyNotReady,
@@ -78,6 +81,7 @@ impl NodeFault {
         match self {
             Self::QuorumDisk(fault) => fault,
             Self::LogDamage(fault) => fault,
+            Self::SlowDisk(fault) => fault,
             Self::FollowedFiles(fault) => fault,
             Self::Contention(fault) => fault,
             Self::Standby(fault) => fault,
@@ -103,7 +107,9 @@ impl NodeFault {
             Self::Teardown(_) => Probe::DataDisks,
             Self::ResourceType(_) => Probe::Monitors,
             Self::Overdue(fault) => fault.probe,
-            Self::Contention(_) | Self::LogDamage(_) | Self::Unknown => return None,
+            Self::Contention(_) | Self::LogDamage(_) | Self::SlowDisk(_) | Self::Unknown => {
+                return None;
+            }
         })
     }
 
@@ -122,6 +128,7 @@ impl NodeFault {
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::QuorumDisk(one), Self::QuorumDisk(other)) => one.is_same(other),
+            (Self::SlowDisk(one), Self::SlowDisk(other)) => one.disk == other.disk,
             _ => self == other,
         }
     }

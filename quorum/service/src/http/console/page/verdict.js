@@ -9,7 +9,15 @@ import { lostWitnesses, withShortNames, witnesses } from './witnesses.js';
 import { capital, clip, clock, count, fullStop, names, now, sinceText, statementAndDetails, verb } from './words.js';
 
 /** The conditions that explain why no owner is known, the most specific first. */
-const OWNERLESS_CAUSES = ['no-quorum', 'has-left', 'isolated', 'disk-unusable', 'log-damaged', 'disk-not-responding'];
+const OWNERLESS_CAUSES = [
+  'disk-slow',
+  'no-quorum',
+  'has-left',
+  'isolated',
+  'disk-unusable',
+  'log-damaged',
+  'disk-not-responding',
+];
 
 const namesOf = (all) => names(all.map((one) => one.name));
 const earliest = (times) => times.filter(Boolean).sort((a, b) => a - b)[0];
