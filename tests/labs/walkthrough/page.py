@@ -20,7 +20,8 @@ VARYING = [
     r"(?<=detect )[\d.]+|(?<=lease )[\d.]+|(?<=start )[\d.]+",
     r"\b(sd[a-z]|\d+:\d+:\d+:\d+)\b",
     # Whether the host is fast enough for a profile.
-    r"(?<=\(pr\): )(yes, with \* to spare in timing constraint \S+|yes, with a warning: .*? are expected"
+    r"(?<=\(pr\): )(yes, with \* to spare in timing constraint \S+"
+    r"|yes, with a warning: .*? are expected"
     r"|no, .*? (is missed by|limit is) \*)",
 ]
 

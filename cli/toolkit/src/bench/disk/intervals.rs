@@ -10,7 +10,7 @@ const INTERVALS_MAX: u128 = 512;
 
 const LENGTH_MIN: Duration = Duration::from_millis(10);
 
-/// The commands that were sent in one interval. A repeated command counts once, with its whole wait.
+/// The commands that were sent in one interval. A repeated one counts once, with its whole wait.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub(in crate::bench) struct Interval {
     /// Number of commands, which is zero within a pause.

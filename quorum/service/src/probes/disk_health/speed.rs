@@ -57,7 +57,7 @@ pub(super) struct SpeedProbes {
 }
 
 impl SpeedProbes {
-    /// Starts the probes that are due, and returns the disks that are too slow. A disk that is close
+    /// Starts the probes that are due, and returns the disks that are too slow. One that is close
     /// to the limit counts while this node has no owner or cannot write.
     pub(super) fn poll(&mut self, cx: &Context, disks: &Disks, wait: &mut Wait<'_>) -> Vec<Fault> {
         let mut before = std::mem::take(&mut self.probes);
