@@ -1,5 +1,6 @@
 //! Items for the other crates of this project. They may change in any release.
 
+pub use crate::log::begin::relabel;
 pub use crate::log::followers::{confirm, term_of};
 pub use crate::log::repair::repair;
 pub use crate::log::test_write::test_write;

@@ -1,4 +1,4 @@
-//! `leader DISK NODE`: of all nodes on the disk, one counts. Enter hands the lead over.
+//! `leader DISK NODE [PROFILE]`: of all nodes on the disk, one counts. Enter hands the lead over.
 #![expect(clippy::print_stdout, reason = "an example")]
 
 use quorum::election::{Election, State, StateError};
@@ -21,8 +21,13 @@ impl State for Count {
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let argument = |n| env::args().nth(n).ok_or("usage: leader DISK NODE");
+    let argument = |n| {
+        env::args()
+            .nth(n)
+            .ok_or("usage: leader DISK NODE [PROFILE]")
+    };
     let builder = Election::builder(argument(1)?, "counter", argument(2)?.parse()?);
+    let builder = builder.profile_named(argument(3).as_deref().unwrap_or("default"));
     let election = builder.with_env().create_log_if_blank().open::<Count>()?;
     let (enter, entered) = mpsc::channel();
     thread::spawn(move || {

@@ -139,6 +139,25 @@ fn state_survives_checkpoints_and_hand_overs() {
 }
 
 #[test]
+fn profile_is_chosen_by_name_and_reports_what_it_means() {
+    let disk = Disk::new().unwrap();
+    let medium = disk.election(1).profile_named("medium");
+    let timing = medium.timing().unwrap();
+    let spans = [timing.longest_pause, timing.stop_time, timing.takeover];
+    assert_eq!(spans.map(|span| span.as_millis()), [1450, 1000, 7200]);
+    let election = medium.open::<Count>().unwrap();
+    assert_eq!(election.timing(), timing);
+    let _leader = ok(election.campaign());
+
+    let other = disk.election(2).takeover(Duration::from_secs(10));
+    let refusal = other.open::<Count>().unwrap_err().to_string();
+    let difference = "the log has the profile medium, but this node has a takeover time of 10 s";
+    assert!(refusal.starts_with(difference), "{refusal}");
+    let unknown = disk.election(2).profile_named("slow").open::<Count>();
+    assert_eq!(unknown.unwrap_err().kind(), ErrorKind::InvalidInput);
+}
+
+#[test]
 fn leader_repairs_a_bad_sector_before_its_successor_needs_it() {
     let (disk, (sender, events)) = (Disk::new().unwrap(), channel());
     let first = disk

@@ -14,6 +14,7 @@ mod mount;
 mod pauses;
 mod quorum_disk;
 mod quorum_log;
+mod retime;
 mod typos;
 mod units;
 mod world;

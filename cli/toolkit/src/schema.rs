@@ -120,6 +120,10 @@ const SCHEMAS: &[(&str, SchemaGenerator)] = &[
         fallible_document_schema::<log::destination::Document<'_>>,
     ),
     (
+        "log-retime",
+        fallible_document_schema::<arbitrate::retime::report::Document<'_>>,
+    ),
+    (
         "log-salvage",
         fallible_document_schema::<log::salvage::Document<'_>>,
     ),

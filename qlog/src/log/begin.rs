@@ -17,9 +17,19 @@ use crate::ids::{Epoch, Generation};
 use crate::layout::RingSet;
 use crate::recover::Recovered;
 use crate::storage::Storage;
-use crate::superblock::{Extent, Superblock};
+use crate::superblock::{Cluster, Extent, Superblock};
 use std::collections::BTreeSet;
 use std::sync::Mutex;
+
+/// Makes the claim of `log` replace its label. The label is in the superblock that claims the epoch,
+/// so a crash leaves either the old one or the new one.
+///
+/// # Panics
+/// Panics if the label does not fit in a superblock.
+pub fn relabel<S>(log: &mut Recovered<S>, label: Cluster) {
+    assert!(label.fits_in_superblock(), "the caller limits the label");
+    log.superblock.cluster = label;
+}
 
 impl<S: Storage> Recovered<S> {
     /// Starts a new epoch and returns a writable handle. From then on, the log ignores late writes

@@ -15,7 +15,7 @@
 //! * Ownership is proved before each write, and again before the write is acknowledged.
 
 mod batching;
-mod begin;
+pub(crate) mod begin;
 mod commit;
 mod create;
 pub(crate) mod followers;

@@ -239,7 +239,7 @@ pub struct Recovered<S> {
 pub struct Root {
     /// The log's own id.
     pub id: LogId,
-    /// The cluster information stored at creation.
+    /// The log's label.
     pub cluster: Cluster,
     /// The last epoch that was claimed.
     pub epoch: Epoch,

@@ -54,9 +54,9 @@ pub enum LogError {
         /// This cluster's name.
         wanted: String,
     },
-    /// The log was created with different timing parameters. Nodes that use those would be
-    /// incompatible with this node.
-    #[error("the log was created with timing parameters that differ from this node's")]
+    /// The log has different timing parameters. Nodes that use those would be incompatible with
+    /// this node.
+    #[error("the log has timing parameters that differ from this node's")]
     OtherTimes,
 }
 

@@ -5,6 +5,7 @@
 //! * [`again`], [`signals`]: the next attempt after a loss (`--again`), and what prevents it.
 //! * [`mount`]: the file system that the owner mounts (`--mount`).
 //! * [`quorum_log`]: the log that the owner claims and parks in (`--log`).
+//! * [`other_times`], [`retime`]: refusing a log with other times, and `qctl log retime`.
 //! * [`events`]: the name, fields and message of every event.
 //! * [`event_text`]: converts the arbiter's notices to those events.
 //! * [`record`], [`timeline`], [`printer`]: timestamped events, printed as JSON or text on a
@@ -19,12 +20,14 @@ mod events;
 mod live_status;
 mod log_verifier;
 mod mount;
+mod other_times;
 mod outcome;
 mod phrases;
 mod printer;
 mod quorum_log;
 pub(crate) mod record;
 mod repeats;
+pub(crate) mod retime;
 mod session;
 pub(crate) mod setup;
 mod signals;
@@ -39,8 +42,10 @@ use crate::log::create::DEFAULT_CLUSTER_NAME;
 use crate::metrics;
 use again::Attempt;
 use live_status::LiveStatus;
+use other_times::Contender;
 use quorum_arbiter::internal::exclusion::Exclusion;
 use quorum_arbiter::internal::memory;
+use quorum_protocol::arbitration::Config;
 use setup::{ModeArg, ProfileArg};
 use signals::Signals;
 use std::ffi::OsString;
@@ -96,7 +101,7 @@ pub(crate) struct Args {
     #[arg(long, value_enum, default_value = "auto")]
     mode: ModeArg,
     /// The timing profile: classic, medium, default or fast. Must be the same on every node of the
-    /// cluster
+    /// cluster; `qctl log retime` changes that of a log
     #[arg(long, default_value = "default")]
     profile: ProfileArg,
     /// Instead of a profile, use timings that replace a dead owner within this time. Must be the
@@ -223,6 +228,7 @@ impl Args {
         let mut setup = ServiceManager::from_env().pinging(|| setup::setup(self, context))?;
         setup.remarks.extend(metrics);
         let proof = Arc::clone(&setup.exclusion);
+        let config = setup.settings.config.clone();
         let ended = session::run(self, setup, &status, signals, context);
         if proof.get() == Some(&Exclusion::Disproven) {
             return Ok(Attempt {
@@ -231,6 +237,20 @@ impl Args {
                 disk: None,
             });
         }
-        ended
+        let mut ended = ended?;
+        if let Some(contender) = self.contender(&config) {
+            ended.result = (ended.result).map_err(|failure| contender.explain(failure, context));
+        }
+        Ok(ended)
+    }
+
+    /// Describes this node for a refusal of its times, if its log can be read without the disk.
+    fn contender<'a>(&'a self, config: &'a Config) -> Option<Contender<'a>> {
+        Some(Contender {
+            disk: &self.disk,
+            log: self.log.as_ref().filter(|_| self.mount.is_none())?,
+            cluster: &self.cluster,
+            config,
+        })
     }
 }

@@ -58,7 +58,7 @@ impl FinalState<'_> {
                 Err(self.disk_lost_error(&refused.to_string()))
             }
             Stopped::NotTaken { holder } => Err(self.not_taken_error(holder.as_ref())),
-            Stopped::Refused(refused) => Err(self.refusal_error(refused)),
+            Stopped::Refused(refused) => Err(refusal_error(self.disk, refused)),
             Stopped::Deposed { holder } => Err(self.disk_lost_error(&format!(
                 "another node took the disk{}",
                 holder_suffix(holder.as_ref())
@@ -153,55 +153,6 @@ impl FinalState<'_> {
         )
     }
 
-    fn refusal_error(&self, refused: &Refused) -> Failure {
-        let message = format!("refused: {refused}");
-        let hint = self.show_disk_hint();
-        match refused {
-            Refused::Foreign { .. } => Failure::new(
-                Exit::Foreign,
-                message,
-                format!(
-                    "{hint}; use the same --cluster and --profile on every node, or take the disk from \
-                     its current user, or from one that has stopped, with --evict-foreign. Stop a live \
-                     owner first: one with slower timeouts keeps running for a while after it is evicted"
-                ),
-            ),
-            Refused::DuplicateNode { .. } => Failure::new(
-                Exit::Foreign,
-                message,
-                "give each node a unique number with --node, and run it only once",
-            ),
-            Refused::NoAptpl => Failure::new(
-                Exit::Unsupported,
-                message,
-                "enable APTPL on the target, or pass --accept-no-aptpl; without APTPL, a power \
-                 loss opens the disk to all hosts until the owner reserves it again",
-            ),
-            Refused::Unsupported(_) => Failure::new(
-                Exit::Unsupported,
-                message,
-                format!(
-                    "qctl disk check {}   (shows its capabilities); then choose a --mode",
-                    quoted(self.disk)
-                ),
-            ),
-            Refused::OtherProtocol => Failure::new(Exit::Conflict, message, hint),
-            Refused::NoPath(_) => Failure::new(
-                Exit::Transport,
-                message,
-                "`qctl disk list` shows the available paths",
-            ),
-            Refused::CannotRegister(_) => Failure::new(
-                Exit::IllegalRequest,
-                message,
-                format!(
-                    "{hint}; if this host has left it reserved under another --node, let another \
-                     host take the disk first, or free it"
-                ),
-            ),
-        }
-    }
-
     fn forced_exit_error(&self) -> Failure {
         Failure::new(
             Exit::Unknown,
@@ -223,11 +174,66 @@ impl FinalState<'_> {
     }
 
     fn show_disk_hint(&self) -> String {
-        format!(
-            "qctl disk show {}   (shows who holds the disk)",
-            quoted(self.disk)
-        )
+        show_disk_hint(self.disk)
     }
+}
+
+/// Returns the error for an arbiter that has refused to contend.
+pub(super) fn refusal_error(disk: &str, refused: &Refused) -> Failure {
+    let message = format!("refused: {refused}");
+    let hint = show_disk_hint(disk);
+    match refused {
+        Refused::Foreign { .. } => Failure::new(
+            Exit::Foreign,
+            message,
+            format!(
+                "{hint}; use the same --cluster and --profile on every node. With --log, run or \
+                 repeat `qctl log retime` to change the profile. Otherwise take the disk from its \
+                 current user, or from one that has stopped, with --evict-foreign. Stop a live \
+                 owner first: one with slower timeouts keeps running for a while after it is evicted"
+            ),
+        ),
+        Refused::DuplicateNode { .. } => Failure::new(
+            Exit::Foreign,
+            message,
+            "give each node a unique number with --node, and run it only once",
+        ),
+        Refused::NoAptpl => Failure::new(
+            Exit::Unsupported,
+            message,
+            "enable APTPL on the target, or pass --accept-no-aptpl; without APTPL, a power \
+                 loss opens the disk to all hosts until the owner reserves it again",
+        ),
+        Refused::Unsupported(_) => Failure::new(
+            Exit::Unsupported,
+            message,
+            format!(
+                "qctl disk check {}   (shows its capabilities); then choose a --mode",
+                quoted(disk)
+            ),
+        ),
+        Refused::OtherProtocol => Failure::new(Exit::Conflict, message, hint),
+        Refused::NoPath(_) => Failure::new(
+            Exit::Transport,
+            message,
+            "`qctl disk list` shows the available paths",
+        ),
+        Refused::CannotRegister(_) => Failure::new(
+            Exit::IllegalRequest,
+            message,
+            format!(
+                "{hint}; if this host has left it reserved under another --node, let another \
+                     host take the disk first, or free it"
+            ),
+        ),
+    }
+}
+
+fn show_disk_hint(disk: &str) -> String {
+    format!(
+        "qctl disk show {}   (shows who holds the disk)",
+        quoted(disk)
+    )
 }
 
 fn never_ran_error() -> Failure {

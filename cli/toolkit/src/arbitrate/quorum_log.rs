@@ -4,6 +4,7 @@
 //! Log I/O can block, so it runs on separate threads that report to the session.
 
 use super::log_verifier::LogVerifier;
+use super::other_times::Contender;
 use super::standby_thread::StandbyThread;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
@@ -117,7 +118,8 @@ impl LogAccess {
     /// Rejects storage that holds no log, or the log of another cluster. Runs before this node
     /// sends any command that other nodes would notice. If another node's reservation prevents the
     /// read, the check is deferred until this node holds the disk.
-    pub(super) fn validate(&self, location: &LogLocation, disk: &str) -> Result<(), Failure> {
+    pub(super) fn validate(&self, contender: &Contender<'_>) -> Result<(), Failure> {
+        let (location, disk) = (contender.log, contender.disk);
         let root = match &self.backing {
             LogBackingStore::Lun(lun) => qlog::peek(&lun.reader()),
             LogBackingStore::Path(path) => match FileStorage::open(path) {
@@ -137,7 +139,10 @@ impl LogAccess {
             times: Some(&self.times),
         };
         let checked = match root {
-            Ok(root) => wanted.check(&root.cluster),
+            Ok(root) => match contender.refusal(&root.cluster) {
+                Some(refusal) => return Err(refusal),
+                None => wanted.check(&root.cluster),
+            },
             Err(error @ (OpenError::NotALog | OpenError::NewerFormat { .. })) => Err(error.into()),
             Err(_) => Ok(()),
         };
@@ -159,6 +164,11 @@ impl LogAccess {
             LogBackingStore::Lun(lun) => Some(lun),
             LogBackingStore::Path(_) => None,
         }
+    }
+
+    /// Returns the storage through which the owner of the disk writes the log.
+    pub(super) fn storage_for_owner(&self, ownership: &Ownership) -> io::Result<Arc<dyn Storage>> {
+        self.backing.storage_for_owner(ownership)
     }
 
     /// Returns a reader with which the arbiter polls for the hand-over mark.
@@ -302,8 +312,8 @@ pub(super) fn unusable_log_error(
         LogError::OtherTimes => (
             Exit::Foreign,
             format!(
-                "use the --mode and the --profile or --takeover that the log was created with: \
-                 qctl log show {}",
+                "use the --mode and the --profile or --takeover that `qctl log show {}` prints, or \
+                 stop all contenders and change them with `qctl log retime`",
                 quoted(&location)
             ),
         ),

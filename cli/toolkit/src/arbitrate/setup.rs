@@ -81,7 +81,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
         |purpose| open_without_leftovers(args, context, purpose, &running),
         |error| refusal_beside(error, running.get()),
     )?;
-    let (mode, why) = choose_mode(args, checked.disk())?;
+    let (mode, why) = choose_mode(args.mode, checked.disk())?;
     if args.freeze_for.is_some() {
         refuse_unsafe_freeze(mode, checked.disk(), to_mount)?;
     }
@@ -118,17 +118,15 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
         .as_ref()
         .map(|place| LogAccess::new(place, disk, &args.cluster, node.0, times))
         .transpose()?;
-    if let (Some(place), Some(log)) = (&args.log, &log)
-        // With --mount, skip this check. Files on that file system are readable only once this node
-        // holds the disk.
-        && args.mount.is_none()
-    {
-        log.validate(place, &args.disk)?;
-    }
     let count = u16::try_from(disk.paths.len()).map_err(|_| too_many_paths_error(disk))?;
     let mut config = Config::new(mode, &args.cluster, node, times);
     config.paths = count;
     config.policy = policy(args);
+    // With --mount, skip this check. Files on that file system are readable only once this node
+    // holds the disk.
+    if let (Some(contender), Some(log)) = (args.contender(&config), &log) {
+        log.validate(&contender)?;
+    }
     let host = simulated_host_dir(args);
     let mut settings = setup::settings(disk, config, host.as_deref()).map_err(refusal)?;
     settings.watchdog = args.watchdog.as_ref().map(|path| WatchdogOptions {
@@ -152,7 +150,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     })
 }
 
-const fn guards(to_mount: Option<&Path>) -> Guards<'_> {
+pub(super) const fn guards(to_mount: Option<&Path>) -> Guards<'_> {
     Guards {
         expected: ExpectedDisk::Any,
         local_use: LocalUse::Refused { to_mount },
@@ -269,7 +267,7 @@ fn refuse_unsafe_freeze(mode: Mode, disk: &Disk, to_mount: Option<&Path>) -> Res
 }
 
 /// Adds the exit code and the next step to a guard's refusal.
-fn refusal(error: SetupError) -> Failure {
+pub(super) fn refusal(error: SetupError) -> Failure {
     let message = error.to_string();
     match error {
         SetupError::OtherDisk(_) => Failure::new(
@@ -335,8 +333,8 @@ fn policy(args: &Args) -> Policy {
 }
 
 /// Chooses the protocol, and returns it with the reason for the choice.
-fn choose_mode(args: &Args, disk: &mut Disk) -> Result<(Mode, String), Failure> {
-    match args.mode {
+pub(super) fn choose_mode(asked: ModeArg, disk: &mut Disk) -> Result<(Mode, String), Failure> {
+    match asked {
         ModeArg::Pr => return Ok((Mode::Persistent, "as requested".to_owned())),
         ModeArg::Scsi2 => return Ok((Mode::Spc2, "as requested".to_owned())),
         ModeArg::Auto => {}
@@ -387,7 +385,7 @@ fn query_capabilities(disk: &mut Disk) -> Capabilities {
 
 /// Removes paths that do not work. A SCSI-2 reservation belongs to one path, and the user should
 /// not have to choose between a working path and a dead one.
-fn remove_dead_paths(disk: &mut Disk) {
+pub(super) fn remove_dead_paths(disk: &mut Disk) {
     // Paths that failed when the disk was opened come last.
     let mut is_first = true;
     disk.paths.retain_mut(|path| {
@@ -428,7 +426,7 @@ fn refuse_real_watchdog(args: &Args) -> Result<(), Failure> {
 }
 
 /// Derives a default node number that is stable across restarts and unlikely to collide.
-fn default_node_number(disk: &Disk) -> (NodeNumber, &'static str) {
+pub(super) fn default_node_number(disk: &Disk) -> (NodeNumber, &'static str) {
     let machine = std::fs::read_to_string("/etc/machine-id").unwrap_or_default();
     let machine = match machine.trim() {
         "" => nix::unistd::gethostname()

@@ -61,7 +61,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "NAME", default_value = DEFAULT_CLUSTER_NAME, value_parser = parse_cluster_name)]
     cluster: String,
     /// The cluster's timing profile, as in `qctl arbitrate`. An arbiter with different timings
-    /// refuses the log, and `qctl log show` prints them. By default, any timings are allowed
+    /// refuses the log, and `qctl log retime` changes them. By default, any timings are allowed
     #[arg(long, value_name = "NAME")]
     profile: Option<ProfileArg>,
     /// Derive the timings from this takeover time instead of a profile
@@ -74,7 +74,7 @@ pub(crate) struct Args {
     consent: Consent,
 }
 
-fn parse_cluster_name(text: &str) -> Result<String, String> {
+pub(super) fn parse_cluster_name(text: &str) -> Result<String, String> {
     if text.len() > NAME_MAX {
         return Err(format!(
             "a cluster name must be at most {NAME_MAX} bytes long"

@@ -57,7 +57,7 @@ fn classify_io_error(error: &io::Error) -> (Exit, &'static str) {
 }
 
 /// Converts an error from opening a log.
-pub(super) fn from_open(path: &Path, error: &OpenError) -> Failure {
+pub(crate) fn from_open(path: &Path, error: &OpenError) -> Failure {
     let name = path.display();
     let (exit, next) = match error {
         _ if error.is_inconclusive() => (Exit::Unknown, READ_AGAIN_HINT.to_owned()),

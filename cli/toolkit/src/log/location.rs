@@ -18,14 +18,14 @@ const SCAN_CHUNK_BYTES: usize = 1 << 20;
 
 /// The location of a log.
 #[derive(Clone, Debug)]
-pub(super) struct Location {
+pub(crate) struct Location {
     pub(super) path: PathBuf,
     pub(super) is_device: bool,
     /// Whether the disk is opened in user space.
     pub(super) is_unit: bool,
     pub(super) bytes: u64,
     /// The log's byte offset on the disk, if it is in a partition.
-    pub(super) offset: u64,
+    pub(crate) offset: u64,
 }
 
 impl Location {
@@ -79,7 +79,7 @@ impl Storage for DiskRegion {
 
 /// Opens a log for reading. Bypasses the page cache, because another node may have written to the
 /// log. On a cluster's quorum disk, opens the log's partition.
-pub(super) fn open(
+pub(crate) fn open(
     path: &Path,
     context: &Context,
 ) -> Result<(Location, Arc<dyn Storage>), Failure> {

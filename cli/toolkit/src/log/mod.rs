@@ -12,8 +12,8 @@
 //! | [`progress`] | the progress bar |
 //! | the rest | one file for each subcommand |
 //!
-//! Only `create` and `salvage` write, and only to the new log that they create. No `qctl log`
-//! command claims an epoch on a log that may have an owner.
+//! `create` and `salvage` write only to the new log that they create. `retime` alone claims an
+//! epoch on an existing log, and only after it has won the log's disk.
 
 pub(crate) mod checkpoint;
 pub(crate) mod create;
@@ -22,12 +22,13 @@ pub(crate) mod dump;
 pub mod failure;
 pub mod history;
 pub(crate) mod json;
-mod location;
+pub(crate) mod location;
 pub mod progress;
+pub(crate) mod retime;
 pub(crate) mod salvage;
 pub(crate) mod show;
 mod structures;
-mod unit;
+pub(crate) mod unit;
 pub(crate) mod verify;
 pub(crate) mod view;
 
@@ -54,7 +55,8 @@ Examples:
   qctl log history /dev/mapper/quorum
   qctl log dump /var/lib/quorum.log --from 1200 --to 1300
   qctl log verify /dev/disk/by-id/wwn-0x5000c500a1b2c3d4-part1
-  qctl log salvage damaged.log rescued.log")]
+  qctl log salvage damaged.log rescued.log
+  qctl log retime /dev/mapper/quorum --profile medium --node 1")]
 pub(crate) struct Args {
     #[command(subcommand)]
     verb: Verb,
@@ -76,6 +78,8 @@ enum Verb {
     Checkpoint(checkpoint::Args),
     /// Copy the intact parts of a damaged log to a new one
     Salvage(salvage::Args),
+    /// Give the log of `qctl arbitrate` or of an election other times
+    Retime(retime::Args),
 }
 
 impl Args {
@@ -83,6 +87,7 @@ impl Args {
     pub(crate) fn run(
         self,
         decode: Option<history::DecodeChange>,
+        retime: retime::Run,
         context: &mut Context,
     ) -> Result<Exit, Failure> {
         match self.verb {
@@ -93,6 +98,7 @@ impl Args {
             Verb::Verify(args) => args.run(context),
             Verb::Checkpoint(args) => args.run(context),
             Verb::Salvage(args) => args.run(context),
+            Verb::Retime(args) => retime(&args, context),
         }
     }
 }

@@ -23,7 +23,7 @@ pub(super) struct OpenLun {
 }
 
 /// Returns whether `path` names a logical unit rather than a file.
-pub(super) fn is_unit_name(path: &Path) -> bool {
+pub(crate) fn is_unit_name(path: &Path) -> bool {
     let name = path.to_str().unwrap_or_default();
     name.starts_with("emu:") || name.starts_with("iscsi:")
 }

@@ -15,6 +15,7 @@ use quorum_protocol::tenancy::DiskAccessRight;
 use scsi::disk::Disk;
 use scsi::disk::internal::NewPaths;
 use scsi::internal::fence::is_lio;
+use scsi::reservation::Key;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -30,6 +31,7 @@ pub(crate) fn start_on_disk(
     mut settings: Settings,
     contend: ContendOptions,
     has_old_writes: bool,
+    former_keys: Vec<Key>,
 ) -> Result<Arbiter, StartError> {
     let config = &mut settings.config;
     config.paths = u16::try_from(disk.paths.len()).map_err(io::Error::other)?;
@@ -59,6 +61,7 @@ pub(crate) fn start_on_disk(
         traits,
         has_old_writes,
         follows_old_version: former_locks.follow_old_version(),
+        former_keys,
     };
     let file = LostWriteFile::of(&settings);
     let check = || lun.map_or(Ok(()), |lun| file.check_drained(lun));

@@ -90,6 +90,7 @@ use quorum_protocol::arbitration::internal::{
 use quorum_protocol::arbitration::{Config, KeyMarks, PathId, Stopped};
 use requests::Requests;
 use scsi::disk::Disk;
+use scsi::reservation::Key;
 use scsi::reservations::{Companion, Reservations};
 use self_stop::SharedTerm;
 use serial_worker::SerialWorker;
@@ -177,13 +178,15 @@ pub struct ContendOptions {
 }
 
 /// What is known about the host's use of a disk before an arbiter starts.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct HostFacts {
     traits: PathTraits,
     /// Whether the host may still have writes from an earlier term.
     has_old_writes: bool,
     /// Whether a version that records no keys has locked the disk under another name.
     follows_old_version: bool,
+    /// See [`Setup::former_keys`].
+    former_keys: Vec<Key>,
 }
 
 impl Arbiter {
@@ -245,6 +248,7 @@ impl Arbiter {
             settings,
             ContendOptions::default(),
             false,
+            Vec::new(),
         )
     }
 
@@ -287,6 +291,7 @@ impl Arbiter {
             },
             has_old_writes: false,
             follows_old_version: false,
+            former_keys: Vec::new(),
         };
         Self::launch(paths, log, settings, contend, host, || Ok(()))
     }
@@ -392,6 +397,7 @@ impl Arbiter {
             marks: contend.marks,
             outlasts_pauses: contend.outlasts_pauses,
             keeps_disk_closed: contend.keeps_disk_closed,
+            former_keys: host.former_keys,
             shortens_hand_over: true,
             guards: InternalGuards::ALL_ON,
         });

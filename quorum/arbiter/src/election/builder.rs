@@ -3,12 +3,13 @@
 use super::candidate::Candidate;
 use super::follower::Follower;
 use super::log_format::LOG_BYTES;
-use super::{Access, Election, Error, ErrorKind, Event, Profile, State, campaign, observer};
+use super::{Access, Election, Error, ErrorKind, Event, Profile, State, Timing};
+use super::{campaign, observer};
 use crate::arbiter::Scheduling;
 use crate::internal::setup::SharedContent;
 use qlog::internal::VALUE_BYTES_MAX;
 use quorum_protocol::arbitration::Mode;
-use quorum_protocol::times::{Demand, Times};
+use quorum_protocol::times::{Demand, Times, internal};
 use scsi::disk::internal::open_promptly;
 use scsi::disk::{Disk, OpenError, Options};
 use std::fmt;
@@ -97,9 +98,22 @@ impl Builder {
         self
     }
 
-    /// Selects the times. The log records them, and refuses nodes with others.
+    /// Selects the times. The log records them, and refuses nodes with others until
+    /// `qctl log retime` changes it. See also [`Self::profile_named`].
     pub fn profile(mut self, profile: Profile) -> Self {
         self.times = Ok(profile.times(Mode::Persistent));
+        self
+    }
+
+    /// Selects a profile by the name that `qctl` uses: `fast`, `default`, `medium` or `classic`.
+    /// [`Profile`] lacks `medium`, which survives pauses three times as long as `default` does.
+    pub fn profile_named(mut self, name: &str) -> Self {
+        let times = internal::Profile::from_name(name).map(|it| it.times(Mode::Persistent));
+        self.times = times.ok_or_else(|| {
+            let names = internal::Profile::ALL.map(internal::Profile::name);
+            let why = format!("the profile {name:?} is not one of {}", names.join(", "));
+            Error::new(ErrorKind::InvalidInput, why)
+        });
         self
     }
 
@@ -109,6 +123,14 @@ impl Builder {
         let solved = Demand::for_takeover(Mode::Persistent, limit).solve();
         self.times = solved.map_err(|why| Error::new(ErrorKind::InvalidInput, why));
         self
+    }
+
+    /// Returns what the selected times mean for the program, without opening the disk.
+    ///
+    /// # Errors
+    /// The profile's name is unknown, or the takeover time is impossible.
+    pub fn timing(&self) -> Result<Timing, Error> {
+        self.times.as_ref().map(Timing::of).map_err(Error::clone)
     }
 
     /// Stops defending the disk when [`Leader::feed`](super::Leader::feed) has not been called for

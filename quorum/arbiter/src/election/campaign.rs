@@ -4,7 +4,7 @@ use super::candidate::Candidate;
 use super::events::Level;
 use super::follower::Follower;
 use super::pending::Promise;
-use super::{Error, Leader, State, term};
+use super::{Error, ErrorKind, Leader, State, term};
 use crate::internal::threads;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
@@ -37,7 +37,7 @@ fn run<S: State + 'static>(
     let mut campaign = Some(campaign);
     while campaign.as_ref().is_some_and(|it| !it.is_abandoned()) {
         let (error, pause) = match term::run(candidate, follower, &mut campaign) {
-            Ok(end) => (end.failure, end.pause),
+            Ok(end) => (end.failure.map(|it| explain(it, follower)), end.pause),
             Err(error) => (Some(error), candidate.times().challenge_wait),
         };
         if let Some(error) = error {
@@ -48,4 +48,14 @@ fn run<S: State + 'static>(
         }
         std::thread::sleep(pause);
     }
+}
+
+/// Replaces a refusal by the log's own, which says what differs. A node that was paused while the
+/// log got other times meets the new key, or fails its claim, before it has read the new label.
+fn explain<S: State + 'static>(error: Error, follower: &Follower<S>) -> Error {
+    if !matches!(error.kind(), ErrorKind::InUse | ErrorKind::InvalidInput) {
+        return error;
+    }
+    let of_the_log = follower.catch_up().err();
+    (of_the_log.filter(|it| it.kind() == ErrorKind::InvalidInput)).unwrap_or(error)
 }

@@ -171,9 +171,12 @@ impl Error {
             return Self::not_leader(why);
         };
         let (kind, advice) = match refused {
-            Refused::Foreign { .. } | Refused::OtherProtocol => {
-                (ErrorKind::InUse, "find their owner with `qctl disk show`")
-            }
+            Refused::Foreign { .. } => (
+                ErrorKind::InUse,
+                "find their owner with `qctl disk show`; if they are this election's with other \
+                 times, run or repeat `qctl log retime`",
+            ),
+            Refused::OtherProtocol => (ErrorKind::InUse, "find their owner with `qctl disk show`"),
             Refused::NoAptpl => (ErrorKind::Unsupported, "see `Builder::accept_no_aptpl`"),
             Refused::Unsupported(_) => (ErrorKind::Unsupported, "run `qctl disk check`"),
             Refused::DuplicateNode { .. } => (
@@ -201,9 +204,13 @@ impl Error {
             LogError::Foreign { .. } => {
                 Self::new(ErrorKind::InUse, error).advise("correct the name, or use another disk")
             }
-            LogError::OtherTimes => Self::new(ErrorKind::InvalidInput, error)
-                .advise("use the same profile or takeover time on all nodes"),
+            LogError::OtherTimes => Self::other_times(error.to_string()),
         }
+    }
+
+    pub(super) fn other_times(difference: String) -> Self {
+        Self::new(ErrorKind::InvalidInput, difference)
+            .advise("use the log's times, or stop all nodes and change them with `qctl log retime`")
     }
 
     pub(super) fn from_read(error: OpenError) -> Self {

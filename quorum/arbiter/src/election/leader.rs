@@ -115,7 +115,7 @@ impl<S: State + 'static> Leader<S> {
     }
 
     /// Waits for the end of the term, and returns the reason. Work that the disk cannot fence must
-    /// then end within the stop time, which is 300 ms in the default profile.
+    /// then end within the [stop time](super::Timing::stop_time), which is 300 ms by default.
     pub fn lost(&self) -> Pending<Error> {
         self.queue.watch_end().outside_of(self.callbacks, || {
             Error::nested_wait(ErrorKind::InvalidInput)

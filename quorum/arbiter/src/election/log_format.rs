@@ -6,9 +6,11 @@
 use super::{Error, ErrorKind};
 use crate::arbiter::Ownership;
 use crate::block::content::{self, WINDOW_BYTES};
-use crate::log::ExpectedCluster;
+use crate::log::{ExpectedCluster, LogError};
 use crate::lun::Lun;
 use qlog::{Cluster, Format, OpenError, Storage};
+use quorum_protocol::arbitration::Mode;
+use quorum_protocol::times::internal::describe_label;
 use std::io;
 
 /// The default size of a new log.
@@ -70,7 +72,14 @@ pub(super) fn check_label(found: &Cluster, expected: ExpectedCluster<'_>) -> Res
     if found.name != expected.name {
         return Err(occupied_by(&format!("a log named {:?}", found.name)));
     }
-    expected.check(found).map_err(Error::from_log)
+    match (expected.check(found), expected.times) {
+        (Err(LogError::OtherTimes), Some(own)) => Err(Error::other_times(format!(
+            "the log has {}, but this node has {}",
+            describe_label(&found.times, Mode::Persistent),
+            describe_label(&own.to_bytes(), Mode::Persistent)
+        ))),
+        (checked, _) => checked.map_err(Error::from_log),
+    }
 }
 
 fn occupied_by(what: &str) -> Error {

@@ -33,6 +33,7 @@ mod queue;
 mod reading;
 mod replica;
 mod term;
+mod timing;
 mod writer;
 
 pub use builder::Builder;
@@ -44,6 +45,7 @@ pub use qlog::{State, StateError, Usage};
 pub use quorum_protocol::times::Profile;
 pub use reading::{LeaderInfo, Reading};
 pub use scsi::Access;
+pub use timing::Timing;
 
 use campaign::Campaign;
 use candidate::Candidate;
@@ -132,6 +134,12 @@ impl<S: State + 'static> Election<S> {
         view: impl FnOnce(&S) -> T + Send + 'static,
     ) -> Pending<Result<Reading<T>, Error>> {
         self.follower.read(Some(known.with(())), view)
+    }
+
+    /// Returns how long a pause of the disk a term survives, and how quickly a leader must stop.
+    #[must_use]
+    pub fn timing(&self) -> Timing {
+        Timing::of(self.candidate.times())
     }
 
     /// Makes a campaign look for a hand-over now, instead of at its next poll. If your nodes can

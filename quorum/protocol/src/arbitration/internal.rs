@@ -15,6 +15,13 @@ pub use super::setup::{PathTraits, Setup};
 use super::{Arbitration, KeyMarks, Machine, PathId};
 use crate::Instant;
 
+/// The decisions of `qctl log retime`.
+pub mod retime {
+    pub use super::super::retime::{
+        Action, Goal, Guard, Guards, Refusal, Retime, Stage, Survey, Task,
+    };
+}
+
 /// What the block layer has learnt about a path.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum PathReport {

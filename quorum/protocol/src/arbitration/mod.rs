@@ -13,6 +13,7 @@
 //! | writes of an earlier term | `persistent::old_writes` |
 //! | power loss of the disk | `persistent::power_loss` |
 //! | cleanup after a loss, refusal or release; when the disk stays closed | `persistent::leave` |
+//! | giving a log other times | `retime` |
 //! | a machine's options | `setup` |
 //! | what an arbiter decides around its machine | `control` |
 //!
@@ -45,6 +46,7 @@ mod io;
 mod keys;
 mod lineage;
 mod persistent;
+mod retime;
 mod setup;
 mod spc2;
 mod stage;

@@ -4,6 +4,7 @@ use super::internal::{InternalGuards, Lineage};
 use super::persistent::Persistent;
 use super::spc2::Spc2;
 use super::{Arbitration, Config, KeyMarks, Machine, Mode};
+use scsi::reservation::Key;
 
 /// Every option of a machine, and every fact that it needs about its host.
 ///
@@ -34,6 +35,9 @@ pub struct Setup {
     /// Whether [`super::Input::Release`] leaves a disk reserved that was reserved when this node
     /// took it. The node that lost it then may still have writes, which an open disk would admit.
     pub keeps_disk_closed: bool,
+    /// Keys that count as this cluster's although their tag is another. The machine replaces or
+    /// preempts them after its own challenge wait, so their owners must never lead.
+    pub former_keys: Vec<Key>,
     /// False only in simulations, for a node that takes a parked disk as version 0.1.3 did.
     pub shortens_hand_over: bool,
     /// The enabled guards, as well as those in `config`. Only the tests of the guards disable any.
@@ -79,6 +83,7 @@ impl Setup {
             marks: None,
             outlasts_pauses: false,
             keeps_disk_closed: false,
+            former_keys: Vec::new(),
             shortens_hand_over: true,
             guards: InternalGuards::ALL_ON,
         }

@@ -1,5 +1,7 @@
 //! The profiles that `qctl` knows. This module is not part of the supported API.
 
+pub use super::choice::{Choice, describe_label, from_label, longest_pause, longest_takeover};
+
 use super::{ClusterTimes, Times};
 use crate::ids::Mode;
 

@@ -18,12 +18,14 @@
 //! |---|---|
 //! | the inequalities, and what each protects | this one |
 //! | the named profiles | `profile`, `internal` |
+//! | which profile or takeover time has produced a set of times | `choice` |
 //! | deriving times from a takeover target, and checking times against measurements | `solve` |
 //! | heartbeats, leases, and the cluster's other timeouts | `cluster` |
 //!
 //! The model assumes that a node's clock runs whenever the node can act. No timeout covers a
 //! hypervisor pause that also stops the clock. In that case only the disk fences the node.
 
+mod choice;
 pub(crate) mod cluster;
 pub mod internal;
 mod profile;

@@ -1,14 +1,38 @@
 //! What `qctl sim arbitration` needs beyond the released interface. Not part of the supported API.
 
+use super::checkers::Violation;
 use super::counts::{Counts, Worlds};
 use super::run::Campaign;
 use super::turns::Turn;
-use quorum_core::arbitration::internal::InternalGuards;
+use super::world::TimelineDetail;
+use quorum_core::arbitration::internal::{InternalGuards, retime};
 use std::collections::BTreeMap;
 
 /// Sets the guards that the released parameters of a campaign cannot name.
 pub const fn set_guards(campaign: &mut Campaign, guards: InternalGuards) {
     campaign.guards = guards;
+}
+
+/// What has happened in a world whose log gets other times.
+#[derive(Debug)]
+pub struct RetimeOutcome {
+    /// The first violated property.
+    pub violation: Option<Violation>,
+    /// How often each notable thing has happened.
+    pub reached: BTreeMap<&'static str, u64>,
+    /// The trace, in as much detail as was asked for.
+    pub timeline: Vec<String>,
+}
+
+/// Plays a world in which `qctl log retime` runs under crashes and stray contenders.
+#[must_use]
+pub fn play_retime(seed: u64, guards: retime::Guards, detail: TimelineDetail) -> RetimeOutcome {
+    let world = super::retime_run::play(seed, guards, detail);
+    RetimeOutcome {
+        violation: world.checkers.violations.into_iter().next(),
+        reached: world.retimes.reached,
+        timeline: world.timeline,
+    }
 }
 
 /// How many worlds of one kind a documented limit has excused.

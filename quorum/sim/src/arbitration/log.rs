@@ -19,12 +19,16 @@ use qlog::{
     WriteError,
 };
 use quorum_core::arbitration::ParkedMark;
+use quorum_core::times::Times;
 use scsi::reservation::Key;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The name in the label.
+pub(crate) const LOG_NAME: &str = "simulated";
 
 /// Number of recent records in a checkpoint, far more than are written in two terms.
 const CHECKPOINT_RECORDS: usize = 256;
@@ -161,6 +165,8 @@ pub(crate) struct QuorumLog {
     exposed: bool,
     /// The mark as it was last read, until a superblock may have changed. Challengers poll it.
     mark: OnceLock<Option<ParkedMark>>,
+    /// Whether times have ever been written to the label. Otherwise it need not be read.
+    may_have_times: bool,
 }
 
 /// The result of a log operation.
@@ -193,9 +199,21 @@ fn token(bytes: &[u8]) -> u64 {
         .map_or(0, u64::from_le_bytes)
 }
 
+fn label(times: Option<Times>) -> Cluster {
+    Cluster {
+        name: LOG_NAME.into(),
+        times: times.map_or_else(Vec::new, Times::to_bytes),
+    }
+}
+
 impl QuorumLog {
     /// Creates an empty log.
     pub(crate) fn new() -> Self {
+        Self::with_times(None)
+    }
+
+    /// Creates an empty log that admits only contenders with these times, or any.
+    pub(crate) fn with_times(times: Option<Times>) -> Self {
         let format = small_log_format();
         let len = usize::try_from(format.region_bytes).expect("it is small");
         let port = RegionHandle(Arc::new(Mutex::new(Region {
@@ -204,17 +222,14 @@ impl QuorumLog {
             fault: None,
             kept: Vec::new(),
         })));
-        let cluster = Cluster {
-            name: "simulated".into(),
-            times: Vec::new(),
-        };
-        qlog::create(&port, format, cluster, &mut |_| {}).expect("the region is there");
+        qlog::create(&port, format, label(times), &mut |_| {}).expect("the region is there");
         Self {
             port,
             open: BTreeMap::new(),
             acknowledged: Vec::new(),
             exposed: false,
             mark: OnceLock::new(),
+            may_have_times: times.is_some(),
         }
     }
 
@@ -272,10 +287,21 @@ impl QuorumLog {
         key: Option<Key>,
         rng: &mut Rng,
     ) -> Result<LogOutcome, String> {
+        self.claim_relabelling(node, key, None, rng)
+    }
+
+    /// Like [`Self::claim`], and writes any `new_times` to the label.
+    pub(crate) fn claim_relabelling(
+        &mut self,
+        node: u8,
+        key: Option<Key>,
+        new_times: Option<Times>,
+        rng: &mut Rng,
+    ) -> Result<LogOutcome, String> {
         self.open.remove(&node);
         self.mark.take();
         let mut found = ReplayedTokens::default();
-        let recovered = match qlog::open(self.port.clone(), &mut found) {
+        let mut recovered = match qlog::open(self.port.clone(), &mut found) {
             Ok(recovered) => recovered,
             Err(OpenError::Read { .. }) => return Ok(self.finish_operation(false)),
             Err(_) if self.exposed => return Ok(self.finish_operation(false)),
@@ -292,6 +318,10 @@ impl QuorumLog {
                 "record {lost} was acknowledged, and n{node} does not find it in the log of epoch {}",
                 recovered.epoch().0
             ));
+        }
+        if new_times.is_some() {
+            self.may_have_times = true;
+            qlog::internal::relabel(&mut recovered, label(new_times));
         }
         let proof = Arc::new(OwnershipProof(AtomicBool::new(true)));
         let claim = Claim {
@@ -373,6 +403,17 @@ impl QuorumLog {
                 holder: Key::new(parked.owner.key)?,
             })
         })
+    }
+
+    /// Reads the times in the label.
+    pub(crate) fn times(&self) -> Option<Times> {
+        let root = self.may_have_times.then(|| qlog::peek(&self.port))?;
+        Times::from_bytes(&root.ok()?.cluster.times)
+    }
+
+    /// Returns the epoch of `node`, if it has a handle.
+    pub(crate) fn epoch_of(&self, node: u8) -> Option<u64> {
+        Some(self.open.get(&node)?.log.epoch().0)
     }
 
     /// Returns the key that claimed the last epoch.

@@ -18,6 +18,7 @@
 //! | generating a world from a seed | [`plan`], [`adversary`] |
 //! | running one or many worlds | [`run`] |
 //! | worlds with the faults of a real SAN | `san_run` |
+//! | worlds whose log gets other times | `retime_run` |
 //! | statistics and transition coverage | [`counts`], [`transitions`], `turns` |
 //! | the effect of each guard | [`trial`] |
 //! | model checking of small worlds | [`exhaustive`] |
@@ -33,6 +34,7 @@ pub mod internal;
 pub(crate) mod log;
 pub mod node;
 pub mod plan;
+mod retime_run;
 pub mod run;
 pub(crate) mod san_run;
 pub(crate) mod scenes;

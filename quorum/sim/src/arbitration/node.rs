@@ -5,6 +5,7 @@ use crate::arbitration::checkers::takes::ObservedCommands;
 use crate::arbitration::checkers::terms::Win;
 use crate::arbitration::disk::Nexus;
 use crate::arbitration::faults::Fault;
+use crate::arbitration::world::retimes::Retiming;
 use crate::arbitration::world::tenancies::Tenant;
 use crate::clock::Clock;
 use crate::host::Host;
@@ -14,9 +15,9 @@ use quorum_core::Instant;
 use quorum_core::arbitration::internal::{
     Control, InternalGuards, Lineage, Message, Order, PathTraits, Step,
 };
-use quorum_core::arbitration::{Arbitration, CommandId, Config, Input, PathId};
+use quorum_core::arbitration::{Arbitration, ClusterTag, CommandId, Config, Input, PathId};
 use scsi::reservation::{Key, Verb};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
@@ -105,6 +106,10 @@ pub struct Node {
     pub(crate) foreign_inputs: VecDeque<Input>,
     /// The notes of this boot's arbiters.
     pub(crate) lineage: Lineage,
+    /// The same for the tags that the host has used before.
+    pub(crate) other_lineages: BTreeMap<ClusterTag, Lineage>,
+    /// Present if the process is `qctl log retime`.
+    pub(crate) retiming: Option<Retiming>,
     pub(crate) lapse: LapseWatch,
     /// The link of each path.
     pub(crate) links: Vec<Link>,
@@ -228,6 +233,8 @@ impl Node {
             is_arbiter_busy: false,
             foreign_inputs: VecDeque::new(),
             lineage: Lineage::default(),
+            other_lineages: BTreeMap::new(),
+            retiming: None,
             lapse: LapseWatch::default(),
             links: vec![Link::default(); paths],
             writable_paths: Vec::new(),
@@ -276,6 +283,7 @@ impl Node {
     pub(crate) fn die(&mut self, now: Instant) {
         self.host.die(now);
         self.control = None;
+        self.retiming = None;
         self.latest_term = LatestTerm::default();
         self.foreign_inputs.clear();
         self.lapse = LapseWatch::default();

@@ -23,6 +23,7 @@ mod partitions;
 mod power;
 mod recovery;
 mod replicated;
+mod retime;
 mod roll;
 mod san;
 mod san_guards;

@@ -32,6 +32,7 @@ use crate::arbiter::internal::start_on_disk;
 use crate::arbiter::{Arbiter, ContendOptions, QuorumLog, Settings, StartError};
 use crate::lun::Lun;
 use scsi::disk::{Disk, Purpose};
+use scsi::reservation::Key;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
@@ -109,6 +110,7 @@ impl CheckedDisk<'_> {
             ReadyDisk {
                 disk,
                 has_old_writes,
+                former_keys: Vec::new(),
             },
             warnings,
         ))
@@ -120,12 +122,19 @@ impl CheckedDisk<'_> {
 pub struct ReadyDisk {
     disk: Disk,
     has_old_writes: bool,
+    former_keys: Vec<Key>,
 }
 
 impl ReadyDisk {
     /// Returns the disk, from which [`Lun::on_disk`] makes the log's unit.
     pub const fn disk(&mut self) -> &mut Disk {
         &mut self.disk
+    }
+
+    /// Lets the arbiter take the disk from these keys although they have other times. Their owners
+    /// must never lead.
+    pub fn succeed(&mut self, former_keys: Vec<Key>) {
+        self.former_keys = former_keys;
     }
 
     /// Locks the disk's nexuses on this host, and starts an arbiter on all its paths. `log` reads
@@ -140,7 +149,16 @@ impl ReadyDisk {
         settings: Settings,
         options: ContendOptions,
     ) -> Result<Arbiter, StartError> {
-        start_on_disk(self.disk, lun, log, settings, options, self.has_old_writes)
+        let (has_old_writes, former) = (self.has_old_writes, self.former_keys);
+        start_on_disk(
+            self.disk,
+            lun,
+            log,
+            settings,
+            options,
+            has_old_writes,
+            former,
+        )
     }
 }
 

@@ -67,7 +67,7 @@ mod win;
 use super::dispatch::{CommandSequence, Dispatch, NORMALIZED_NOW, failure_text, normalize_instant};
 use super::guards::Guard;
 use super::internal::{InternalGuard, InternalGuards, PathTraits, Setup};
-use super::keys::{KeyOwner, Serials};
+use super::keys::{KeyOwner, KeyParts, Serials};
 use super::term::Term;
 use super::{
     CommandId, Event, Guards, Input, Output, PathId, Refused, Stage, Status, Stopped, Succession,
@@ -154,6 +154,8 @@ pub(crate) struct Persistent {
     /// Whether the host may still have writes from an earlier term.
     has_old_writes: bool,
     closure: leave::Closure,
+    /// See [`Setup::former_keys`].
+    former_keys: Vec<Key>,
     /// This node's key and the holder's, in the last take whose outcome is unknown.
     unanswered_take: Option<(Key, Key)>,
     guards: InternalGuards,
@@ -195,6 +197,7 @@ impl Persistent {
             marks,
             outlasts_pauses,
             keeps_disk_closed,
+            former_keys,
             shortens_hand_over,
             guards,
         } = setup;
@@ -234,6 +237,7 @@ impl Persistent {
             canary_defence: canary_defence::CanaryDefence::default(),
             has_old_writes,
             closure: leave::Closure::new(keeps_disk_closed),
+            former_keys,
             unanswered_take: None,
             guards,
         };
@@ -428,7 +432,10 @@ impl Persistent {
     }
 
     fn owner_of(&self, key: Key) -> KeyOwner {
-        KeyOwner::of(key, self.dispatch.config.cluster, self.dispatch.config.node)
+        let config = &self.dispatch.config;
+        let former = KeyParts::decode(key).filter(|_| self.former_keys.contains(&key));
+        let cluster = former.map_or(config.cluster, |parts| parts.cluster);
+        KeyOwner::of(key, cluster, config.node)
     }
 
     /// Returns whether this node's key appears on a nexus where this node never registered it, and

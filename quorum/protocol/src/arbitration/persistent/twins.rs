@@ -135,7 +135,9 @@ impl Persistent {
         let Some(lineage) = &mut self.twins.lineage else {
             return;
         };
-        let was_unrecorded = std::mem::take(&mut lineage.is_unrecorded);
+        // No version that recorded nothing has changed a tag.
+        let was_unrecorded =
+            std::mem::take(&mut lineage.is_unrecorded) && self.former_keys.is_empty();
         match holder {
             Some(key) if was_unrecorded && !is_canary(key) => lineage.add(key, Some(state)),
             Some(_) => {}

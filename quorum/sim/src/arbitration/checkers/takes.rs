@@ -46,6 +46,8 @@ pub struct ObservedCommands {
     /// Whether a command was refused or had an unknown outcome since the node began to contend.
     unsure: bool,
     spc2: Spc2Wait,
+    /// The keys with other times that the process was given as its own cluster's.
+    pub(crate) former_keys: Vec<Key>,
 }
 
 #[derive(Clone, Debug)]
@@ -138,8 +140,10 @@ impl ObservedCommands {
     }
 
     fn record_state(&mut self, config: &Config, state: &PersistentState) {
-        let foreign =
-            |key: Key| KeyOwner::of(key, config.cluster, config.node) == KeyOwner::Foreign;
+        let foreign = |key: Key| {
+            KeyOwner::of(key, config.cluster, config.node) == KeyOwner::Foreign
+                && !self.former_keys.contains(&key)
+        };
         let keys: Vec<Key> = state.registrations.iter().map(|one| one.key).collect();
         let holder = state.reservation.and_then(|held| held.key);
         self.noted_holder.get_or_insert(holder);

@@ -337,6 +337,7 @@ impl World {
     /// Handles a change in whether the disk has a holder.
     pub(super) fn on_holder_change(&mut self) {
         if self.disk.is_open() {
+            self.check_not_opened_by_retime();
             self.opened_since_held = true;
             let owner = self.nodes.iter().position(|node| {
                 node.belief != Belief::Nothing

@@ -19,6 +19,7 @@ impl World {
     pub(super) fn start_arbiter(&mut self, index: usize, has_old_writes: bool) {
         let node = &mut self.nodes[index];
         let program = node.program;
+        let freezes = program.freeze_for.is_some() && node.retiming.is_none();
         let (control, machine) = Control::new(Setup {
             config: node.config.clone(),
             path_traits: program.path_traits,
@@ -27,8 +28,9 @@ impl World {
             stands_in_line: false,
             asks_first: false,
             marks: None,
-            outlasts_pauses: program.freeze_for.is_some(),
+            outlasts_pauses: freezes,
             keeps_disk_closed: program.keeps_disk_closed,
+            former_keys: node.seen.former_keys.clone(),
             // Larger worlds mix versions, but the oldest could not freeze.
             shortens_hand_over: !node.number.is_multiple_of(3) || program.freeze_for.is_some(),
             guards: program.guards,

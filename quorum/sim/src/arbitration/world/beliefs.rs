@@ -61,6 +61,7 @@ impl World {
             }
             _ => {}
         }
+        self.report_to_retime(index, event);
     }
 
     /// Tracks the paths on which a node may write.

@@ -13,6 +13,7 @@ const FREEZE_TIME: Duration = Duration::from_millis(1);
 impl World {
     pub(super) fn start_service(&mut self, index: usize) {
         self.services += 1;
+        self.check_new_leader(index);
         self.run_service(index, self.services);
     }
 

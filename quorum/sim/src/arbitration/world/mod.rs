@@ -10,6 +10,7 @@
 //! | `keeper` | stopping, freezing and thawing a node's command |
 //! | `lapses` | what is observed of twins and of lapsed terms |
 //! | `operator` | starting processes again, and machines that visit |
+//! | `retimes` | `qctl log retime`, and the times in the log's label |
 //! | `storage_network` | faults of paths and of the array; what must survive them |
 //! | `tenancies` | a node's use of the disk, decided by the production machine |
 //! | `stalls` | host stalls, and how they are reported to the machine |
@@ -28,6 +29,7 @@ mod commands;
 mod keeper;
 mod lapses;
 mod operator;
+pub(super) mod retimes;
 mod stalls;
 mod storage_network;
 pub(super) mod tenancies;
@@ -125,6 +127,7 @@ pub struct World {
     survival: Survival,
     /// Number of commands and leaders that have started.
     services: u64,
+    pub(crate) retimes: retimes::Retimes,
 }
 
 /// The moment at which the disk became open.
@@ -292,6 +295,7 @@ impl World {
             array: Array::default(),
             survival: Survival::default(),
             services: 0,
+            retimes: retimes::Retimes::default(),
         }
     }
 
@@ -483,11 +487,12 @@ impl World {
             let fed = Request::Fed(node.fed_at);
             self.request(index, fed);
         }
-        if self.tick_tenancy_or_exit(index) {
-            return self.exit(index);
-        }
+        // A process that ends below takes this step with it.
         let node = &self.nodes[index];
         let (node, life) = (node.number, node.incarnation);
+        if !self.tick_retime(index) && self.tick_tenancy_or_exit(index) {
+            return self.exit(index);
+        }
         self.schedule(self.rhythm.feed, Step::Feed { node, life });
     }
 

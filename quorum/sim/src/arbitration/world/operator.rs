@@ -39,6 +39,9 @@ impl World {
 
     /// Starts a process on the host's present sessions, once the guard against old writes lets it.
     pub(super) fn start_again(&mut self, index: usize) {
+        if self.is_refused_at_start(index) {
+            return;
+        }
         let node = &self.nodes[index];
         let has_old_writes = self.has_writes_from(node.number);
         // Only a cluster node continues its own reservation while it has old writes.
@@ -66,6 +69,7 @@ impl World {
     pub(crate) fn forget_boot(&mut self, number: u8) {
         let index = self.index_of(number);
         self.nodes[index].lineage = Lineage::default();
+        self.nodes[index].other_lineages.clear();
         if self.is_san {
             self.drop_writes_from(number);
         }

@@ -125,6 +125,9 @@ impl World {
     }
 
     pub(super) fn report_to_tenancy(&mut self, index: usize, report: Report) {
+        if self.nodes[index].retiming.is_some() {
+            return;
+        }
         if self.nodes[index].paused {
             return self.nodes[index].tenant.queued_inputs.push(report);
         }

@@ -84,6 +84,12 @@ impl World {
         if !self.may_write(index) {
             return;
         }
+        if self.nodes[index].retiming.is_some() {
+            return self.write_as_retime(index);
+        }
+        if self.is_refused_at_claim(index) {
+            return;
+        }
         if self.nodes[index].program.is_election {
             return self.write_as_leader(index);
         }
@@ -173,7 +179,7 @@ impl World {
     }
 
     /// Returns whether the log has no path on which it may write. `opens` is whether it is claimed.
-    fn log_must_wait(&mut self, index: usize, opens: bool) -> bool {
+    pub(super) fn log_must_wait(&mut self, index: usize, opens: bool) -> bool {
         if self.has_log_on_several_paths(index) {
             !self.prepare_log_paths(index)
         } else {
@@ -184,7 +190,7 @@ impl World {
 
     /// Probes the disk with one real write, whose result decides whether the log's writes are
     /// admitted at this instant.
-    fn begin_log_write(&mut self, index: usize) -> (u64, bool) {
+    pub(super) fn begin_log_write(&mut self, index: usize) -> (u64, bool) {
         self.writes.next += 1;
         let token = self.writes.next;
         let path = self.path_for_a_write(index);
@@ -259,7 +265,7 @@ impl World {
     }
 
     /// Keeps the log's abandoned writes in flight.
-    fn send_abandoned_writes(&mut self, index: usize, done: LogOutcome) {
+    pub(super) fn send_abandoned_writes(&mut self, index: usize, done: LogOutcome) {
         for (offset, bytes) in done.kept {
             self.issue_write(index, Content::Late);
             self.writes.late.insert(self.writes.next, (offset, bytes));

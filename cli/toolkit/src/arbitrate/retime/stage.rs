@@ -1,0 +1,256 @@
+//! Runs one stage of a change of times: an arbiter that contends once, and claims the log.
+
+use super::survey::{Subject, times_in};
+use crate::arbitrate::outcome::refusal_error;
+use crate::arbitrate::quorum_log::{LogAccess, OwnedLog, unusable_log_error};
+use crate::arbitrate::session::failure_from_start_error;
+use crate::arbitrate::setup;
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure, Outcome};
+use crate::common::output::print_warning;
+use crate::common::words::quoted;
+use crate::disk::{exclusion, opening};
+use crate::log::retime::Args;
+use qlog::Cluster;
+use quorum_arbiter::arbiter::{
+    Arbiter, ArbiterEvent, ContendOptions, LockError, Ownership, Scheduling, StartError, now,
+};
+use quorum_arbiter::internal::exclusion::{Exclusion, PendingProof};
+use quorum_arbiter::internal::setup::{
+    ExpectedDisk, Guards, OPEN_TIMEOUT, SharedContent, settings,
+};
+use quorum_arbiter::log::{ExpectedCluster, LogError, claim_opened};
+use quorum_protocol::arbitration::internal::retime::{Action, Retime, Stage};
+use quorum_protocol::arbitration::{Config, Mode, Policy, Refused, Stopped};
+use scsi::disk::Options;
+use scsi::reservation::Verb;
+use std::collections::BTreeSet;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::time::Duration;
+
+/// How long the threads of the previous stage may keep this host's lock.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A running arbiter and its log.
+struct Contender {
+    arbiter: Arbiter,
+    log: LogAccess,
+    exclusion: PendingProof,
+}
+
+/// Runs a stage to its end. After `Ok`, only a new survey shows what it has achieved. `warned` has
+/// the warnings that earlier stages have printed.
+pub(super) fn run(
+    args: &Args,
+    subject: &Subject,
+    retime: &mut Retime,
+    stage: Stage,
+    warned: &mut BTreeSet<String>,
+    context: &Context,
+) -> Result<(), Failure> {
+    let goal = retime.goal();
+    let mut config = Config::new(goal.mode, &goal.name, goal.node, stage.times);
+    config.policy = Policy {
+        no_abort: args.no_abort,
+        accept_no_aptpl: args.accept_no_aptpl,
+        ..Policy::default()
+    };
+    let give_up_at = now() + LOCK_TIMEOUT;
+    let contender = loop {
+        match start(args, subject, &config, &stage, warned, context)? {
+            Ok(contender) => break contender,
+            Err(StartError::Lock(LockError::Taken { pid, .. }))
+                if pid == Some(std::process::id()) && now() < give_up_at => {}
+            Err(error) => return Err(failure_from_start_error(&error)),
+        }
+    };
+    let (is_running, stopped) = channel::<()>();
+    let (arbiter, interval) = (&contender.arbiter, stage.times.self_stop / 4);
+    let claimed = std::thread::scope(|scope| {
+        // The arbiter must go on defending the disk while this thread reads the log.
+        scope.spawn(move || {
+            while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+                arbiter.feed();
+            }
+        });
+        let claimed = contender.follow(subject, retime);
+        drop(is_running);
+        claimed
+    });
+    if contender.exclusion.get() == Some(&Exclusion::Disproven) {
+        return Err(exclusion::refusal(&subject.disk.name));
+    }
+    let stopped = contender.arbiter.join();
+    claimed.map_err(|error| log_failure(subject, &error))?;
+    verdict(stopped, &subject.disk.name)
+}
+
+/// Passes the guards of every contender, and starts the arbiter.
+fn start(
+    args: &Args,
+    subject: &Subject,
+    config: &Config,
+    stage: &Stage,
+    warned: &mut BTreeSet<String>,
+    context: &Context,
+) -> Result<Result<Contender, StartError>, Failure> {
+    let mut guards = Guards {
+        expected: ExpectedDisk::UniqueName(&subject.unique_name),
+        ..setup::guards(None)
+    };
+    if args.accept_shared_content {
+        guards.shared_content = SharedContent::Unchecked;
+    }
+    let open = |purpose| {
+        let options = Options {
+            bound: OPEN_TIMEOUT,
+            purpose,
+            ..Options::default()
+        };
+        opening::open(&subject.disk.name, &context.global, &options)
+    };
+    let mut checked = guards.open(open, setup::refusal)?;
+    let mut proof = PendingProof::default();
+    if config.mode == Mode::Spc2 {
+        setup::remove_dead_paths(checked.disk());
+        proof = exclusion::require_for_arbiter(checked.disk(), &context.global)?;
+    } else {
+        // Old unit attentions on many paths could use up the REGISTERs of the only challenge.
+        for path in &mut checked.disk().paths {
+            let timeout = stage.times.command_bound;
+            let _drained = path.reservations.perform(&Verb::ReadState, timeout);
+        }
+    }
+    let (mut ready, warnings) = checked.drain().map_err(setup::refusal)?;
+    ready.succeed(stage.former_keys.clone());
+    let disk = ready.disk();
+    for warning in disk.remarks.iter().chain(&warnings) {
+        if warned.insert(warning.clone()) {
+            print_warning(warning);
+        }
+    }
+    let node = config.node.0;
+    let log = LogAccess::new(&subject.location, disk, &subject.name, node, stage.times)?;
+    let host = quorum_arbiter::host::host_files();
+    let settings = settings(disk, config.clone(), host.as_deref()).map_err(setup::refusal)?;
+    let options = ContendOptions {
+        in_line: false,
+        asks_first: false,
+        marks: None,
+        scheduling: Scheduling::Ordinary,
+        outlasts_pauses: false,
+        keeps_disk_closed: true,
+    };
+    let arbiter = ready.contend(log.lun(), Some(log.reader()), settings, options);
+    Ok(arbiter.map(|arbiter| Contender {
+        arbiter,
+        log,
+        exclusion: proof,
+    }))
+}
+
+impl Contender {
+    /// Carries out the stage's actions until the arbiter has stopped.
+    fn follow(&self, subject: &Subject, retime: &mut Retime) -> Result<(), LogError> {
+        let mut result = Ok(());
+        for notice in self.arbiter.notices() {
+            let ArbiterEvent::Arbitration(event) = &notice.what else {
+                continue;
+            };
+            let (mut action, mut log) = (retime.on_event(event), None);
+            let Some(ownership) = self.arbiter.ownership() else {
+                continue;
+            };
+            while let Some(next) = action.take() {
+                match next {
+                    Action::Claim => {
+                        match self.claim(subject, retime, &ownership) {
+                            Ok(claimed) => log = Some(claimed),
+                            // The next survey plans for the label that the log has now.
+                            Err(LogError::OtherTimes) => {}
+                            Err(error) => result = Err(error),
+                        }
+                        action = Some(retime.after_claim(log.is_some()));
+                    }
+                    Action::Park => {
+                        if let Some(Err(error)) = log.as_ref().map(OwnedLog::park) {
+                            print_warning(&format!("the next owner may have to wait: {error}"));
+                        }
+                        self.arbiter.park();
+                    }
+                    Action::Keep => self.arbiter.park(),
+                    Action::Release => self.arbiter.release(),
+                }
+            }
+        }
+        result
+    }
+
+    /// Claims the next epoch with the new label.
+    fn claim(
+        &self,
+        subject: &Subject,
+        retime: &Retime,
+        ownership: &Ownership,
+    ) -> Result<OwnedLog, LogError> {
+        let goal = retime.goal();
+        let open = || {
+            let mut found = qlog::open(self.log.storage_for_owner(ownership)?, &mut ())?;
+            ExpectedCluster::from(goal.name.as_str()).check(found.cluster())?;
+            if !retime.may_claim(times_in(found.cluster())) {
+                return Err(LogError::OtherTimes);
+            }
+            let label = Cluster {
+                name: subject.name.clone(),
+                times: goal.times.to_bytes(),
+            };
+            qlog::internal::relabel(&mut found, label);
+            Ok((found, ()))
+        };
+        let expected = ExpectedCluster::from(goal.name.as_str());
+        Ok(claim_opened(open, ownership, expected, u32::from(goal.node.0))?.log)
+    }
+}
+
+fn log_failure(subject: &Subject, error: &LogError) -> Failure {
+    let mut failure =
+        unusable_log_error(&subject.location, &subject.disk.name, &subject.name, error);
+    failure.next += "; then run the same command again";
+    let may_have_written = matches!(error, LogError::Claim(_) | LogError::Fenced(_));
+    failure.outcome(if may_have_written {
+        Outcome::Unknown
+    } else {
+        Outcome::None
+    })
+}
+
+fn verdict(stopped: Option<Stopped>, disk: &str) -> Result<(), Failure> {
+    let show = format!("qctl disk show {}", quoted(disk));
+    let again = format!("stop all contenders, and run the same command again; see {show}");
+    Err(match stopped {
+        Some(Stopped::Parked | Stopped::Released { .. }) => return Ok(()),
+        Some(
+            Stopped::NotTaken { .. }
+            | Stopped::Refused(Refused::DuplicateNode { .. } | Refused::Foreign { .. }),
+        ) => Failure::new(Exit::Conflict, "a contender is still running", again),
+        Some(Stopped::Refused(refused @ Refused::CannotRegister(_))) => Failure::new(
+            Exit::IllegalRequest,
+            format!("refused: {refused}"),
+            format!("pass the --node under which this host is registered; see {show}"),
+        ),
+        Some(Stopped::Refused(refused)) => refusal_error(disk, &refused),
+        Some(why @ (Stopped::Deposed { .. } | Stopped::SelfStop { .. } | Stopped::Withdrawn)) => {
+            Failure::new(
+                Exit::Lost,
+                format!("lost the disk: {why}"),
+                format!("{again}; `qctl disk check` shows whether the disk is too slow"),
+            )
+        }
+        None => Failure::new(
+            Exit::Unknown,
+            "the arbiter stopped on an internal error (see above)",
+            "report this, and run the same command again",
+        )
+        .outcome(Outcome::Unknown),
+    })
+}

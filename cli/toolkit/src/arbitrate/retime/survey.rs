@@ -1,0 +1,249 @@
+//! Reads a log and its disk, refuses those that are not a contender's, and resolves the arguments.
+
+use crate::arbitrate::quorum_log::LogLocation;
+use crate::arbitrate::setup::{self, ModeArg};
+use crate::common::Context;
+use crate::common::exit::{Exit, Failure};
+use crate::common::words::quoted;
+use crate::disk::session::{DiskInfo, Session};
+use crate::log::create::DEFAULT_CLUSTER_NAME;
+use crate::log::retime::Args;
+use crate::log::{failure, location, unit};
+use qlog::{Cluster, Epoch, Root};
+use quorum_arbiter::internal::setup::{OPEN_TIMEOUT, unique_name};
+use quorum_protocol::arbitration::internal::retime::{Goal, Guards, Survey};
+use quorum_protocol::arbitration::{KeyParts, Mode, NodeNumber};
+use quorum_protocol::times::internal::{Choice, describe_label, from_label};
+use quorum_protocol::times::{Demand, Times};
+use scsi::disk::Disk;
+use scsi::reservation::{Key, PersistentState, Verb};
+use std::path::{Path, PathBuf};
+
+/// The beginning of the name in an election's log.
+const ELECTION_PREFIX: &str = "election:";
+
+/// The name in the log of a `qlog::Store`.
+const STORE_NAME: &str = "qlog::Store";
+
+/// The log that gets other times, and its disk.
+pub(super) struct Subject {
+    pub(super) path: PathBuf,
+    pub(super) location: LogLocation,
+    pub(super) disk: DiskInfo,
+    /// The name by which each stage recognises the disk.
+    pub(super) unique_name: String,
+    /// The log as the plan has found it.
+    pub(super) root: Root,
+    /// The name behind the contenders' keys.
+    pub(super) name: String,
+}
+
+impl Subject {
+    /// Reads the log and the disk, and changes neither.
+    pub(super) fn open(args: &Args, context: &Context) -> Result<(Self, Goal, Survey), Failure> {
+        let (root, past_nodes) = read_log(&args.path, context)?;
+        let (disk, location) = locate(args)?;
+        let mut session = open_disk(disk, context)?;
+        args.consent.check_wwid_prefix(&session)?;
+        (setup::guards(None).check(&session.disk)).map_err(setup::refusal)?;
+        let subject = Self {
+            path: args.path.clone(),
+            location,
+            disk: session.disk_info(),
+            unique_name: unique_name(&session.disk),
+            name: choose_name(args, &root.cluster)?,
+            root,
+        };
+        let mode = match args.mode {
+            Some(mode) => mode,
+            None if subject.is_election() => Mode::Persistent,
+            None => setup::choose_mode(ModeArg::Auto, &mut session.disk)?.0,
+        };
+        let logs_times = subject.check_times(mode)?;
+        let survey = survey(&subject.root, &mut session.disk, mode)?;
+        let given = args.from.map(|choice| resolve(choice, mode)).transpose()?;
+        let goal = Goal {
+            name: subject.name.clone(),
+            mode,
+            node: subject.choose_node(args, &session.disk, mode, &survey, past_nodes)?,
+            times: resolve(args.choice(), mode)?,
+            // The times in a log without a name bind its contenders, but do not make one tag.
+            old_times: logs_times.filter(|_| survey.label.is_none()).or(given),
+            guards: Guards::ALL_ON,
+        };
+        Ok((subject, goal, survey))
+    }
+
+    /// Reads the log and the disk after a stage. Also returns the log's epoch.
+    pub(super) fn survey_again(
+        &self,
+        mode: Mode,
+        context: &Context,
+    ) -> Result<(Survey, Epoch), Failure> {
+        let (root, _) = read_log(&self.path, context)?;
+        if root.id != self.root.id {
+            let message = format!("{} now has another log", self.path.display());
+            let next = format!("qctl log show {}", quoted(self.path.display()));
+            return Err(Failure::new(Exit::Foreign, message, next));
+        }
+        let mut session = open_disk(self.disk.name.clone(), context)?;
+        Ok((survey(&root, &mut session.disk, mode)?, root.epoch))
+    }
+
+    pub(super) fn is_election(&self) -> bool {
+        self.name.starts_with(ELECTION_PREFIX)
+    }
+
+    /// Returns the log's times, unless no contender could use them in `mode`.
+    fn check_times(&self, mode: Mode) -> Result<Option<Times>, Failure> {
+        let bytes = &self.root.cluster.times;
+        if bytes.is_empty() {
+            return Ok(None);
+        }
+        let is_chosen = |times: &Times, mode| Choice::of(times, mode).is_some();
+        let fits = |times: &Times| {
+            times.is_sound(mode)
+                && (is_chosen(times, mode) || !Mode::ALL.iter().any(|it| is_chosen(times, *it)))
+        };
+        let times = from_label(bytes).filter(fits).ok_or_else(|| {
+            Failure::new(
+                Exit::Unsupported,
+                format!(
+                    "the log has {}, which cannot be used in mode {}",
+                    describe_label(bytes, mode),
+                    mode.name()
+                ),
+                "pass the contenders' --mode, and use their version of qctl or a later one",
+            )
+        })?;
+        Ok(Some(times))
+    }
+
+    /// Returns the number of this host's contender. Under any other, the command would leave a key
+    /// on this host's nexus that the contender cannot replace.
+    fn choose_node(
+        &self,
+        args: &Args,
+        disk: &Disk,
+        mode: Mode,
+        survey: &Survey,
+        mut known: Vec<u32>,
+    ) -> Result<NodeNumber, Failure> {
+        if let Some(node) = args.node {
+            return Ok(NodeNumber(node));
+        }
+        let (default, _) = setup::default_node_number(disk);
+        let keys = survey.state.registrations.iter();
+        known.extend(keys.filter_map(|one| Some(u32::from(KeyParts::decode(one.key)?.node.0))));
+        let mut next = "pass --node with the number of this host's contender".to_owned();
+        if !self.is_election() {
+            if mode == Mode::Spc2 || known.contains(&u32::from(default.0)) {
+                return Ok(default);
+            }
+            next += &format!(", or --node {} if it runs without that option", default.0);
+        }
+        Err(Failure::usage(
+            "the log does not show which node number this host has",
+            next,
+        ))
+    }
+}
+
+/// Returns the times of a label that admits a single tag.
+pub(super) fn times_in(label: &Cluster) -> Option<Times> {
+    from_label(&label.times).filter(|_| !label.name.is_empty())
+}
+
+/// Reads the newest superblock, and the nodes of the recent terms.
+fn read_log(path: &Path, context: &Context) -> Result<(Root, Vec<u32>), Failure> {
+    let (place, storage) = location::open(path, context)?;
+    let unreadable = |error| failure::from_open(path, &error);
+    let root = qlog::peek(&storage).map_err(unreadable)?;
+    let name = &root.cluster.name;
+    if place.offset > 0 || has_cluster_id(name) {
+        return Err(Failure::new(
+            Exit::Foreign,
+            format!("{} is the quorum disk of a cluster", path.display()),
+            "qctl cluster set profile=NAME   (on one of its nodes)",
+        ));
+    }
+    if name == STORE_NAME {
+        let message = format!("{} is a `Store`, which has no times", path.display());
+        let next = "name the log of `qctl arbitrate` or of an election";
+        return Err(Failure::new(Exit::Foreign, message, next));
+    }
+    let terms = qlog::internal::history(&storage).map_err(unreadable)?.terms;
+    let nodes = terms.iter().map(|term| term.claimant.node);
+    let nodes = nodes.chain([root.owner.node]).collect();
+    Ok((root, nodes))
+}
+
+/// Returns whether `name` has the form of `log_name_with_id`.
+fn has_cluster_id(name: &str) -> bool {
+    name.rsplit_once(' ')
+        .is_some_and(|(_, id)| id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
+
+/// Returns the name of the disk, and where the log is.
+fn locate(args: &Args) -> Result<(String, LogLocation), Failure> {
+    let name = args.path.display().to_string();
+    match &args.disk {
+        Some(disk) if *disk == name => Ok((name, LogLocation::Disk)),
+        Some(_) if unit::is_unit_name(&args.path) => Err(Failure::usage(
+            "a log that is not on the contenders' disk must be a file or a block device",
+            "omit --disk",
+        )),
+        Some(disk) => Ok((disk.clone(), LogLocation::Path(args.path.clone()))),
+        None if args.path.is_file() => Err(Failure::usage(
+            format!("{name} is a file, so its contenders reserve some other disk"),
+            "pass that disk with --disk",
+        )),
+        None => Ok((name, LogLocation::Disk)),
+    }
+}
+
+fn open_disk(name: String, context: &Context) -> Result<Session, Failure> {
+    Session::open_existing(&Session::disk_arg(name, OPEN_TIMEOUT), context)
+}
+
+fn choose_name(args: &Args, label: &Cluster) -> Result<String, Failure> {
+    match (label.name.as_str(), args.cluster.as_deref()) {
+        ("", Some("")) => Err(Failure::usage(
+            "the times of contenders without a cluster name cannot be changed",
+            "create a new log, and give the contenders a name with --cluster",
+        )),
+        ("", given) => Ok(given.unwrap_or(DEFAULT_CLUSTER_NAME).to_owned()),
+        (found, Some(given)) if found != given => Err(Failure::new(
+            Exit::Foreign,
+            format!("the log belongs to cluster {found:?}, not to {given:?}"),
+            "check the name of the log, or omit --cluster",
+        )),
+        (found, _) => Ok(found.to_owned()),
+    }
+}
+
+fn resolve(choice: Choice, mode: Mode) -> Result<Times, Failure> {
+    match choice {
+        Choice::Profile(profile) => Ok(profile.times(mode)),
+        Choice::Takeover(limit) => crate::disk::times::solve(&Demand::for_takeover(mode, limit)),
+    }
+}
+
+fn survey(root: &Root, disk: &mut Disk, mode: Mode) -> Result<Survey, Failure> {
+    let state = match mode {
+        Mode::Spc2 => PersistentState::default(),
+        Mode::Persistent => {
+            scsi::internal::read_state(&mut disk.paths, OPEN_TIMEOUT).map_err(|answer| {
+                Failure::from_answer(&Verb::ReadState, &answer, &disk.name).unwrap_or_else(|| {
+                    let next = format!("qctl disk show {}", quoted(&disk.name));
+                    Failure::new(Exit::Transport, "cannot read the reservation", next)
+                })
+            })?
+        }
+    };
+    Ok(Survey {
+        label: times_in(&root.cluster),
+        claimed_by: Key::new(root.owner.key).filter(|_| mode == Mode::Persistent),
+        state,
+    })
+}
