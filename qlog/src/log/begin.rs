@@ -21,7 +21,7 @@ use crate::superblock::{Cluster, Extent, Superblock};
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-/// Makes the claim of `log` replace its label. The label is in the superblock that claims the epoch,
+/// Makes the claim of `log` replace its label. That is in the superblock that claims the epoch,
 /// so a crash leaves either the old one or the new one.
 ///
 /// # Panics

@@ -34,7 +34,7 @@ impl Choice {
         }
     }
 
-    /// Finds a choice that gives `times` in `mode`. Of several takeover times it takes the roundest.
+    /// Finds a choice that gives `times` in `mode`. It prefers a round takeover time.
     #[must_use]
     pub fn of(times: &Times, mode: Mode) -> Option<Self> {
         let least = u64::try_from(longest_takeover(times).as_millis()).ok()?;
