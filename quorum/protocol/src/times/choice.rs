@@ -118,13 +118,17 @@ mod tests {
 
     #[test]
     fn every_choice_is_recognised_by_its_times() {
-        let limits = [900, 2500, 7200, 10_000, 130_000, 3_600_000].map(Duration::from_millis);
+        let limits = [12_000, 12_500, 130_000, 3_600_000].map(Duration::from_millis);
         let profiles = Profile::ALL.map(Choice::Profile);
         for choice in profiles.into_iter().chain(limits.map(Choice::Takeover)) {
             for mode in Mode::ALL {
                 assert_eq!(Choice::of(&choice.times(mode).unwrap(), mode), Some(choice));
             }
         }
+        // The solver finds no SCSI-2 times for so short a takeover.
+        let short = Choice::Takeover(Duration::from_millis(900));
+        let times = short.times(Mode::Persistent).unwrap();
+        assert_eq!(Choice::of(&times, Mode::Persistent), Some(short));
     }
 
     #[test]
