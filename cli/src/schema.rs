@@ -31,6 +31,10 @@ const SCHEMAS: &[(&str, SchemaGenerator)] = &[
     ("cluster-alone", document_schema::<cluster::recover::Alone>),
     ("cluster-app", document_schema::<app::AppDocument<'_>>),
     ("cluster-cancel", document_schema::<requests::Cancelled>),
+    (
+        "cluster-profile",
+        document_schema::<requests::ProfileChange>,
+    ),
     ("cluster-change", document_schema::<documents::Changed>),
     ("cluster-check", document_schema::<documents::Check>),
     (

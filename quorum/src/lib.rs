@@ -307,7 +307,7 @@ pub mod service {
         pub use quorum_api::requests::openapi;
         pub use quorum_api::requests::{
             AcceptNoAptpl, AccessDetails, AdoptGuest, CancelQueued, Cancelled, ForgetDisk,
-            GetAccessDetails,
+            GetAccessDetails, ProfileChange, SetProfile,
         };
         pub use quorum_api::requests::{
             Access, AccessRequirement, Act, Action, AddNetwork, AddResource, AlertTest, ApplyStep,

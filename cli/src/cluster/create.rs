@@ -26,6 +26,7 @@ use quorum::service::node::{Seat, Status, has_left_cluster};
 use quorum::service::requests::NewDisk;
 use quorum_core::arbitration::Mode;
 use quorum_core::level::Level;
+use quorum_service::membership::founding::internal::profile_in_force;
 use quorum_service::membership::founding::internal::{
     finish_on_tested_disk, found_with_profile, found_without_aptpl,
 };
@@ -150,12 +151,21 @@ impl Args {
             ));
         }
         let (mode, profile) = (self.mode.name(), self.profile.0.name());
-        if (mode, profile) != (seat.mode.as_str(), seat.profile.as_str()) {
+        let present = profile_in_force(&self.host.places().state, seat).map(|one| one.name());
+        // The command that created the cluster stays valid after a change of the profile.
+        if mode != seat.mode || profile != seat.profile && Some(profile) != present {
             let but = format!(
                 ", with --mode {} and --profile {}, which this command cannot change",
-                seat.mode, seat.profile
+                seat.mode,
+                present.unwrap_or(&seat.profile)
             );
-            return Err(already_member_error(cluster, &but, LEAVE_HINT));
+            let change = format!("qctl cluster set profile={profile}");
+            let next = if mode == seat.mode {
+                &change
+            } else {
+                LEAVE_HINT
+            };
+            return Err(already_member_error(cluster, &but, next));
         }
         let set = disk_set::current_disk_set(&status);
         let has = |disk: &String| {
@@ -344,7 +354,7 @@ pub(crate) struct Created {
     disk: String,
     /// The disk's world-wide name.
     wwid: String,
-    /// The timing profile, which is permanent.
+    /// The timing profile.
     profile: &'static str,
     /// False if nothing had to change.
     changed: bool,
@@ -379,7 +389,7 @@ impl Report for Created {
             page,
             "{HEALTHY_STYLE}created{HEALTHY_STYLE:#}   cluster {cluster} with the node {node}, on {disk}"
         )?;
-        writeln!(page, "profile   {}, which is permanent", self.profile)?;
+        writeln!(page, "profile   {}", self.profile)?;
         writeln!(
             page,
             "next      qctl cluster invite | ssh OTHER qctl cluster join"

@@ -16,6 +16,7 @@ mod profile;
 pub(crate) mod recover;
 pub(crate) mod report;
 mod set;
+mod set_profile;
 pub(crate) mod start;
 mod units;
 pub(crate) mod upgrade;

@@ -1,4 +1,4 @@
-//! Checks a new cluster's profile, which cannot be changed later.
+//! Checks a new cluster's profile.
 
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::Failure;
@@ -39,12 +39,13 @@ pub(super) fn warn_if_too_fast(profile: Profile, mode: Mode, disk: &str, context
         Fit::TooSlow => {}
     }
     let advice = match fastest_profile(took) {
-        Some(slower) => format!("with --profile {}", slower.name()),
-        None => "on a faster disk".to_owned(),
+        Some(slower) => format!("Run: qctl cluster set profile={}", slower.name()),
+        None => "No profile is slow enough, so use a faster disk".to_owned(),
     };
     context.output.message(&format!(
-        "warning: {disk} takes {} ms for a command, but the profile {} allows {} ms. The profile is \
-         permanent, so create the cluster {advice} instead (`qctl cluster destroy` removes this one)",
-        took.as_millis(), profile.name(), round_trip_limit(&times).as_millis()
+        "warning: {disk} takes {} ms for a command, but the profile {} allows {} ms. {advice}",
+        took.as_millis(),
+        profile.name(),
+        round_trip_limit(&times).as_millis()
     ));
 }

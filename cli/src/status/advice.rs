@@ -58,6 +58,9 @@ pub(super) fn next_steps(
             "repair a network link of {own}: qctl network list   (for the other nodes, run qctl status on one of them)"
         )];
     }
+    if let Some(change) = findings.first(Kind::ProfileChanging) {
+        return profile_steps(change);
+    }
     if status.owner.is_none() {
         // The steps for a lost disk would mislead.
         if let Some(step) = slow_disk_step(findings) {
@@ -122,6 +125,29 @@ pub(super) fn next_steps(
     steps.extend(certificate_step(findings));
     if steps.is_empty() {
         steps.push("qctl why   (shows the cause)".to_owned());
+    }
+    steps
+}
+
+/// Returns what finishes or undoes a change of the profile, which everything else waits for.
+fn profile_steps(change: &Condition) -> Vec<String> {
+    let text = |key| change.details.get(key).and_then(|one| one.as_str());
+    let unreachable = change.details.get("unreachable");
+    let unreachable = unreachable.and_then(|one| one.get(0)?.as_str());
+    if let Some(node) = unreachable {
+        return vec![format!(
+            "start {node}, and the change continues. If {node} is gone: qctl node evict {node}"
+        )];
+    }
+    let (from, to) = (
+        text("from").unwrap_or_default(),
+        text("to").unwrap_or_default(),
+    );
+    let mut steps = vec![format!(
+        "qctl cluster set profile={to}   (waits for the end of the change)"
+    )];
+    if from != to {
+        steps.push(format!("qctl cluster set profile={from}   (undoes it)"));
     }
     steps
 }

@@ -69,14 +69,22 @@ fn profile_is_shown_and_apply_reports_a_different_one() {
     assert!(world.text("a", "status").contains("PROFILE   default"));
     let file = export(&world, "a");
     let plan = |file: &str| apply(&world, "a", file, &[]).done().to_string();
-    assert!(!plan(&file).contains("--profile"));
-    for (ours, theirs) in [
-        ("--profile default", "--profile medium"),
-        ("--mode pr", "--mode scsi2"),
+    assert!(!plan(&file).contains("the exported cluster"));
+    let slower = file.replace("--profile default", "--profile medium");
+    let of_0_1_5 = slower.replace("# Options of", "# Permanent options of");
+    for (file, remark) in [
+        (slower, "qctl cluster set profile=medium"),
+        (of_0_1_5, "qctl cluster set profile=medium"),
+        (file.replace("--mode pr", "--mode scsi2"), "has --mode pr"),
     ] {
-        let plan = plan(&file.replace(ours, theirs));
-        assert!(plan.contains(ours) && plan.contains(theirs), "{plan}");
+        let plan = plan(&file);
+        assert!(plan.contains(remark), "{plan}");
     }
+    let set = |words: &str| world.run_line("a", &format!("cluster set profile={words}"));
+    assert_eq!(set("default").done()["changed"], false);
+    assert!(set("medium --dry-run").done()["no_failover_s"].as_u64() > Some(0));
+    set("hasty").refused(1, "there is no profile");
+    set("medium retry=no").refused(1, "together with other settings");
     let create = format!(
         "cluster create beta --name b --address {} --profile medium --level 4",
         world.address("b")

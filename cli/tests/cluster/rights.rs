@@ -117,6 +117,7 @@ const RIGHTS: [(Need, &[&str]); 4] = [
             "POST /cluster/disks",
             "POST /cluster/accept-no-aptpl",
             "POST /cluster/cancel",
+            "POST /cluster/profile",
             "POST /cluster/give-up",
             "POST /cluster/invite",
             "POST /cluster/invite-witness",

@@ -40,7 +40,8 @@ fn replacing_a_dead_node_requires_a_matching_invitation() {
 fn config_set_rejects_keys_managed_by_commands() {
     let world = World::cluster(&["a"]);
     for (entry, next) in [
-        ("cluster/profile=fast", "chosen when the cluster is created"),
+        ("cluster/mode=scsi2", "chosen when the cluster is created"),
+        ("cluster/profile=fast", "qctl cluster set profile=NAME"),
         ("cluster/disk=naa.1", "qctl cluster disk"),
     ] {
         let set = world.run("a", &["config", "set", entry]);

@@ -12,6 +12,7 @@
 //! * Level 4 (since 0.1.4): an owner that cannot write its log gives way; quorum disks without
 //!   APTPL; early moves, retries and `tolerate_s`.
 //! * Level 5 (since 0.1.5): nodes send each fact of their reports in a field of its own.
+//! * Level 6 (since 0.1.6): the timing profile of a running cluster can change.
 //!
 //! Invariants:
 //! * the cluster's level never decreases;
@@ -48,8 +49,10 @@ impl Level {
     pub const FOUR: Self = Self(4);
     /// The level of version 0.1.5.
     pub const FIVE: Self = Self(5);
+    /// The level of version 0.1.6.
+    pub const SIX: Self = Self(6);
     /// The level of this program, at which a new cluster starts.
-    pub const NEWEST: Self = Self::FIVE;
+    pub const NEWEST: Self = Self::SIX;
 
     /// The level with this number. Zero counts as level 1.
     #[must_use]

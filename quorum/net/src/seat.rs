@@ -46,7 +46,7 @@ pub struct Seat {
     pub returns: bool,
     /// `pr` or `scsi2`.
     pub mode: String,
-    /// The timing profile.
+    /// The timing profile with which the cluster was created. Its keys and logs keep those times.
     pub profile: String,
     /// Where this node listens for heartbeats: one address for each network. Records use the next
     /// higher port.

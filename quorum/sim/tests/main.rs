@@ -10,6 +10,7 @@ mod log_damage_model;
 mod lost_write_model;
 mod old_writes;
 mod power;
+mod profile;
 mod random;
 mod scripts;
 mod thaw_model;

@@ -24,6 +24,7 @@ fn run(path: &Path) {
         "giving_way",
         "node",
         "power",
+        "profile",
         "recovery",
         "tolerance",
         "roll",

@@ -20,6 +20,7 @@ mod nodes;
 pub mod openapi;
 mod plans;
 mod power;
+mod profile;
 mod read_requests;
 mod reload;
 mod resources;
@@ -58,6 +59,7 @@ pub use plans::{
     Difference, ExportConfig, Op, PlanConfig, PlannedValue, Revised,
 };
 pub use power::{AddPower, FenceMode, FenceNode, GetPower, NodePower, PowerDevice, RemovePower};
+pub use profile::{ProfileChange, SetProfile};
 pub use read_requests::GetHealth;
 pub use read_requests::{
     GetCheck, GetEvents, GetMetrics, GetNetworks, GetPulse, GetStatus, GetWaiting, PlanDiskFails,
@@ -338,4 +340,5 @@ requests! {{
     Post   "/cluster/accept-no-aptpl"               Administer   AcceptNoAptpl    => Changed;
     Post   "/groups/{group}/adopt"                  Administer   AdoptGuest       => Changed;
     Post   "/config/compare-and-set"                Administer   CompareAndSet    => Changed;
+    Post   "/cluster/profile"                       Administer   SetProfile       => ProfileChange;
 }}

@@ -93,6 +93,8 @@ kinds! {
             "The responding machine is not the second copy of a node."
         MarkedAbsent "marked-absent" Takeover Degraded
             "No absence mark delays a takeover."
+        ProfileChanging "profile-changing" Takeover Degraded
+            "No change of the timing profile keeps groups from starting or moving."
         NoSuccessor "no-successor" Takeover Degraded
             "Another member has access to the quorum disk."
         ConnectionMissing "connection-missing" Takeover Degraded

@@ -79,6 +79,7 @@ pub use owner::DiskStatusUpdate;
 #[doc(hidden)]
 pub use packet::Packet;
 pub use peers::PeerView;
+pub(crate) use promises::WRITE_BACK_DELAY;
 
 use crate::Instant;
 use crate::ids::{ClusterId, Epoch, Incarnation, NodeNumber, Position};

@@ -197,6 +197,13 @@ impl Membership {
         }
     }
 
+    /// Records that every node's lease may have lasted until `end`, whatever this owner has booked.
+    pub(crate) fn assume_leases_until(&mut self, end: Instant) {
+        if let Some(term) = &mut self.term {
+            term.book.extend_earlier_grants(end);
+        }
+    }
+
     /// Clears the term's epoch because the owner has lost its replica. Until the next epoch starts,
     /// its grants only allow running groups to continue. This also applies to its own lease.
     pub(super) fn clear_term_epoch(&mut self) {

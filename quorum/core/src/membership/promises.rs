@@ -21,7 +21,7 @@ use std::time::Duration;
 
 /// Time after which a disk that ignores flushes is assumed to have written back its cache. Linux
 /// does so after 30 to 35 s.
-pub(super) const WRITE_BACK_DELAY: Duration = Duration::from_mins(1);
+pub(crate) const WRITE_BACK_DELAY: Duration = Duration::from_mins(1);
 
 impl Membership {
     /// Replies to a promise request from an owner, or from a former owner whose disk is

@@ -70,7 +70,7 @@ impl Node {
     }
 
     pub(super) fn drive_absences(&mut self, now: Now) {
-        if !self.answers_as_owner(now.at) || self.term.is_some_and(|term| term.parks) {
+        if !self.may_change_membership(now.at) || self.term.is_some_and(|term| term.parks) {
             return;
         }
         for (node, change) in self.membership.take_mark_changes() {

@@ -70,7 +70,7 @@ impl Node {
     /// Logs a change that replaces the disk set. Does nothing while an earlier change to the set is
     /// not yet durable.
     pub(crate) fn submit_disk_set_change(&mut self, now: Now, set: &DiskSet, reason: String) {
-        let may_order = self.answers_as_owner(now.at);
+        let may_order = self.may_change_membership(now.at);
         let done = &self.views.views.cluster.disks;
         let Some(ordering) = self.local_replica.ordering().filter(|_| may_order) else {
             return;

@@ -64,6 +64,7 @@ impl Node {
         }
         let views = self.local_replica.replica().database().views().clone();
         self.track_eviction(&views);
+        self.track_cached_evictions(now, &views);
         let mut nodes: BTreeMap<NodeNumber, NodeStanding> = views
             .nodes
             .values()

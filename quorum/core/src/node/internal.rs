@@ -2,6 +2,11 @@
 
 pub use super::consent::Consent;
 pub use super::eviction::has_applied_eviction;
+pub use super::profile::{
+    Guard as ProfileGuard, Guards as ProfileGuards, Note as ProfileNote, Phase as ProfilePhase,
+    ProfileChanges, Progress as ProfileProgress, Stage as ProfileStage,
+    expiry_wait as profile_expiry_wait,
+};
 pub use super::report::{Endpoint, Findings, NOT_SERVED, NodeReport};
 pub use super::reporting::Reporting;
 pub use super::requests::{Delivery, QUEUE_TIME_MAX};

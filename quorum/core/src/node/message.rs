@@ -224,6 +224,14 @@ pub enum Message {
         #[cbor(n(2), with = "minicbor::bytes")]
         consent: Vec<u8>,
     },
+    /// The sender's stage in a change of the timing profile, which needs protocol level 6.
+    #[n(360)]
+    #[non_exhaustive]
+    Profile {
+        /// The encoded announcement.
+        #[cbor(n(0), with = "minicbor::bytes")]
+        note: Vec<u8>,
+    },
 }
 
 /// A change request.

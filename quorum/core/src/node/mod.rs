@@ -44,6 +44,7 @@ mod planning;
 mod power;
 mod power_checks;
 mod premise;
+mod profile;
 mod recovery;
 mod report;
 mod reporting;
@@ -161,6 +162,8 @@ pub struct Node {
     views: CachedViews,
     runner: Runner,
     lease: Lease,
+    /// Whether the runner gets the right to act, which a change of the profile withholds.
+    may_start: bool,
     states: States,
     exchange: StateExchange,
     state_number: u64,
@@ -211,6 +214,7 @@ pub struct Node {
     verifies_plans: bool,
     scrubber: scrub::Scrubber,
     power: power::PowerState,
+    profile: profile::ProfileState,
     outputs: VecDeque<Output>,
 }
 
@@ -297,6 +301,7 @@ impl Node {
             views: CachedViews::default(),
             runner: Runner::new(surely_ended, times.frozen_at_most),
             lease: Lease::default(),
+            may_start: true,
             states: States::default(),
             exchange: StateExchange::default(),
             state_number: 0,
@@ -326,6 +331,7 @@ impl Node {
             node_limit: crate::views::NODES_MAX,
             scrubber: scrub::Scrubber::default(),
             power: power::PowerState::default(),
+            profile: profile::ProfileState::new(&times),
             outputs: VecDeque::new(),
         };
         node.membership.require_shared_epochs();
@@ -435,6 +441,7 @@ impl Node {
             }
             Message::HandedOver => self.push(Output::Disk(DiskOrder::LookForMark)),
             Message::Greeting => self.schedule_report(from),
+            Message::Profile { note } => self.on_profile_announcement(from, &note),
             // These messages are handled by the driver.
             Message::GiveUp { .. }
             | Message::GivenUp { .. }
@@ -649,6 +656,7 @@ impl Node {
             self.drain_membership(now);
             self.drain_local_replica(now);
             self.sync_from_replica(now);
+            self.drive_profile(now);
             self.update_trust(now);
             self.check_start_order(now);
             self.update_blocked_guests(now);
@@ -733,13 +741,15 @@ impl Node {
     }
 
     fn pass_lease(&mut self, now: Now) {
-        let lease = self.membership.lease();
-        if lease != self.lease {
-            self.lease = lease;
+        let lease = self.lease_under_profile();
+        let may_start = !self.profile_forbids(profile::Guard::NothingStarts);
+        if (lease, may_start) != (self.lease, self.may_start) {
+            (self.lease, self.may_start) = (lease, may_start);
             self.pass_lease_to_runner(now);
         }
+        let thaws_until = may_start.then(|| self.membership.thaws_until());
         self.runner
-            .set_thaws_until(now.at, self.membership.thaws_until());
+            .set_thaws_until(now.at, thaws_until.unwrap_or(Instant::ZERO));
     }
 
     /// Gives the runner the current lease, unless this node is being fenced. Such a node gets no
@@ -751,8 +761,12 @@ impl Node {
         } else {
             self.lease
         };
-        self.runner
-            .lease(now.at, lease.runs_until, lease.acts_until);
+        let acts_until = self.may_start.then_some(lease.acts_until);
+        self.runner.lease(
+            now.at,
+            lease.runs_until,
+            acts_until.unwrap_or(Instant::ZERO),
+        );
     }
 
     fn drain_runner(&mut self, now: Now) {

@@ -362,7 +362,8 @@ impl Node {
         let (Some(term), Some(proved_at)) = (self.term, self.membership.proved_at()) else {
             return false;
         };
-        term.after_mark || proved_at >= term.since + settle
+        (term.after_mark || proved_at >= term.since + settle)
+            && !self.profile_forbids(super::profile::Guard::NobodyParks)
     }
 
     /// Starts a hand-over, unless it is too early. The hand-over marker is written after all other

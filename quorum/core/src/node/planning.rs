@@ -3,7 +3,7 @@
 use super::local_replica::LocalReplica;
 use super::reporting::Reporting;
 use super::unstable::UnstableGroups;
-use super::{Node, Now, assignments, planner_input};
+use super::{Node, Now, assignments, planner_input, profile};
 use crate::Instant;
 use crate::database::Database;
 use crate::ids::{NodeNumber, Position};
@@ -41,6 +41,10 @@ impl Node {
     pub(super) fn run_planner_if_due(&mut self, now: Now) {
         let may_order = self.term.is_some_and(|term| now.at >= term.orders_from);
         if !may_order || now.at < self.plan_at || !self.is_ordering() {
+            return;
+        }
+        if self.profile_forbids(profile::Guard::NothingMoves) {
+            self.plan_at = now.at + PLAN_INTERVAL;
             return;
         }
         if let Some(next) = self.next_settle_check(now.at) {
@@ -243,7 +247,8 @@ impl Node {
 
     /// Completes the admission of a new node, now that all other nodes know about it.
     pub(super) fn complete_admission(&mut self, now: Now, node: NodeNumber) {
-        let name = self.name_of(node).map(str::to_owned);
+        let waits = self.profile_forbids(profile::Guard::MembershipWaits);
+        let name = self.name_of(node).filter(|_| !waits).map(str::to_owned);
         let ordering = name.zip(self.local_replica.ordering());
         let ordered = ordering.and_then(|(name, ordering)| {
             let effects = assignments::complete_admission(&name);

@@ -101,7 +101,8 @@ impl Node {
     /// Renews the agents' lease, and advances fencing and checks if they are due.
     pub(super) fn drive_power(&mut self, now: Now) {
         let Some(due) = self.power.due else { return };
-        let may_fence = self.answers_as_owner(now.at) && self.term.is_some_and(|term| !term.parks);
+        let may_fence =
+            self.may_change_membership(now.at) && self.term.is_some_and(|term| !term.parks);
         let epoch = may_fence.then_some(self.views.position.epoch);
         let is_new_epoch = std::mem::replace(&mut self.power.epoch, epoch) != epoch;
         if is_new_epoch {

@@ -456,6 +456,15 @@ impl Node {
             };
             return self.send_reply(Some(reply_to), |ticket| Message::Answer { ticket, answer });
         }
+        let is_eviction = |one: &Change| matches!(one.verb, Verb::EvictNode { .. });
+        if self.profile_forbids(super::profile::Guard::RequestsWait)
+            && !change.as_ref().is_ok_and(is_eviction)
+        {
+            // The sender repeats the request, as it does while there is no owner.
+            let why = String::from("the timing profile is changing");
+            let answer = Answer::Unknown { why };
+            return self.send_reply(Some(reply_to), |ticket| Message::Answer { ticket, answer });
+        }
         let concerns_cluster = !change.as_ref().is_ok_and(Change::is_application_change);
         let groups = change
             .as_ref()

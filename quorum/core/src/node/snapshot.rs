@@ -54,6 +54,7 @@ impl Node {
             backlogs: self.backlogs.clone(),
             unsettled: self.unsettled.clone(),
             power: self.power.clone(),
+            profile: self.profile.clone(),
             silences: self.silences.clone(),
             failing_writes: self.failing_writes.clone(),
             yielding: self.yielding.clone(),

@@ -2,7 +2,7 @@
 
 use super::fields::{CLUSTER_FIELDS, TYPE_FIELDS};
 use super::read::{Broken, Reader};
-use super::{DiskSet, Patience, ReadResult, key};
+use super::{DiskSet, Patience, ProfileChange, ReadResult, key};
 use crate::database::{Database, Effect, Key, Value};
 use crate::ids::{DiskSince, Epoch, Position};
 use minicbor::{Decode, Encode};
@@ -16,6 +16,10 @@ pub struct Cluster {
     pub name: String,
     /// The timing profile.
     pub profile: Option<String>,
+    /// The last change of the profile that has ended.
+    pub(crate) profile_change: Option<ProfileChange>,
+    /// A later change of the profile that has begun.
+    pub(crate) next_profile_change: Option<ProfileChange>,
     /// The reservation mode of the quorum disk: `pr` or `scsi2`.
     pub mode: Option<String>,
     /// The WWID of the quorum disk, or of the first disk in a set.
@@ -255,6 +259,8 @@ impl Cluster {
             next_disk_since: read.position("next_disk_since")?,
             name: read.text("name")?.unwrap_or_default(),
             profile: read.text("profile")?,
+            profile_change: ProfileChange::read(&read, ProfileChange::ENDED)?,
+            next_profile_change: ProfileChange::read(&read, ProfileChange::BEGUN)?,
             mode: read.text("mode")?,
             disk: first.map(|disk| disk.wwid.clone()).or(read.text("disk")?),
             disks,

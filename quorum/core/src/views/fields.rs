@@ -124,6 +124,9 @@ const PROCESSOR_COUNT_FORM: Form = Form::Number(1, 1 << 20);
 pub(super) const CLUSTER_FIELDS: &[Field] = &[
     cluster_set_field("name", Form::Name),
     cluster_set_field("profile", Form::Text(64)),
+    cluster_set_field("profile_change", Form::Number(1, u32::MAX as i64)),
+    cluster_set_field("next_profile", Form::Text(64)),
+    cluster_set_field("next_profile_change", Form::Number(1, u32::MAX as i64)),
     cluster_set_field("mode", Form::Word(&["pr", "scsi2"])),
     cluster_set_field("disk", Form::Text(256)),
     cluster_set_field("disk_name", Form::Text(DISK_NAME_MAX)),

@@ -42,6 +42,7 @@ mod node;
 mod objects;
 pub(crate) mod power;
 mod priorities;
+mod profile_change;
 mod read;
 mod recovery;
 mod resource;
@@ -78,6 +79,7 @@ pub use network::{Network, Prefix, Purpose};
 pub use node::Node;
 pub(crate) use objects::Object;
 pub(crate) use priorities::{Occupancy, Priorities, Totals};
+pub(crate) use profile_change::ProfileChange;
 pub use read::Broken;
 #[doc(hidden)]
 pub use read::objects_read;

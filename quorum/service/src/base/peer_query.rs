@@ -14,11 +14,13 @@ use crate::base::question::ChangedCheck;
 use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, Event, clock};
 use quorum_api::documents::Changed;
+use quorum_api::requests::SetProfile;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::change::Verb;
 use quorum_core::ids::NodeNumber;
 use quorum_core::node::Message;
+use quorum_core::times::internal::Profile;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -40,6 +42,8 @@ pub(crate) enum Purpose {
     DiskVisibility,
     GiveUpDisks,
     Output,
+    /// A change to this profile.
+    Profile(Profile, SetProfile),
     /// A reload of the named group.
     Reload(String),
     Report,

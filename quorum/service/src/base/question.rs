@@ -39,6 +39,8 @@ pub(crate) enum Question {
     /// Asks whether anything on the node prevents destroying the cluster. If `stopped` is set, the
     /// node's groups must already have stopped.
     MayEnd { stopped: bool },
+    /// Asks whether anything on the node prevents a change of the timing profile.
+    Profile,
     /// Release the disk and forget the cluster.
     End { by: String },
     /// A notification with the groups that the sender knows to be down. Sent from level 3 on.
@@ -95,7 +97,10 @@ impl PeerQueries {
     ) {
         let is_read_only = matches!(
             question,
-            Question::Output { .. } | Question::Report | Question::MayEnd { .. }
+            Question::Output { .. }
+                | Question::Report
+                | Question::MayEnd { .. }
+                | Question::Profile
         );
         let query = Query {
             purpose,

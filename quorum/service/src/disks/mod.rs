@@ -52,6 +52,7 @@ use quorum_core::disks::manager::{
 };
 use quorum_core::internal::outputs::DiskOutput;
 use quorum_core::node;
+use quorum_core::times::Times;
 use quorum_core::views::DiskPlace;
 use quorum_net::seat::Seat;
 use reports::Reports;
@@ -69,6 +70,8 @@ pub(crate) struct Disks {
     pub(crate) slots: BTreeMap<Slot, OpenSlot>,
     /// The disk that the service started with. All other disks are accessed with the same settings.
     pub(crate) seat: disk::Seat,
+    /// The times with which the cluster was created. They identify it in its keys and logs.
+    founding: Times,
     /// The last known set of quorum disks, which is stored with this node's membership record.
     last_set: Option<LastSet>,
     pub(crate) seat_writer: SeatWriter,
@@ -86,7 +89,12 @@ impl Disks {
     ///
     /// # Errors
     /// When a thread cannot be spawned.
-    pub(crate) fn new(own: disk::Seat, seat: &Seat, inbox: EventSender) -> io::Result<Self> {
+    pub(crate) fn new(
+        own: disk::Seat,
+        founding: Times,
+        seat: &Seat,
+        inbox: EventSender,
+    ) -> io::Result<Self> {
         let last_set = last_set::read(&own.state_dir, seat);
         let start = Start {
             set: last_set.clone(),
@@ -99,6 +107,7 @@ impl Disks {
             custody: DiskManager::new(start),
             slots: BTreeMap::new(),
             seat: own.clone(),
+            founding,
             last_set,
             seat_writer: SeatWriter::default(),
             pinned: pinning::PinnedWwid::read(&own.state_dir),
@@ -113,7 +122,7 @@ impl Disks {
         } else {
             own
         };
-        let first = OpenSlot::start(Slot::FIRST, first, None, inbox)?;
+        let first = OpenSlot::start(Slot::FIRST, first, founding, None, inbox)?;
         disks.slots.insert(Slot::FIRST, first);
         Ok(disks)
     }
@@ -219,7 +228,7 @@ impl Disks {
         seat: disk::Seat,
         wwid: Option<&str>,
     ) -> Result<(), String> {
-        let opened = OpenSlot::start(slot, seat, wwid, cx.inbox_tx.clone());
+        let opened = OpenSlot::start(slot, seat, self.founding, wwid, cx.inbox_tx.clone());
         let opened = opened.map_err(|why| why.to_string())?;
         self.slots.insert(slot, opened);
         Ok(())

@@ -7,6 +7,7 @@ use quorum_arbiter::arbiter::Ownership;
 use quorum_core::Instant;
 use quorum_core::database::Database;
 use quorum_core::disks::manager::{LogClaim, Slot, SlotEvent};
+use quorum_core::times::Times;
 use std::io;
 
 /// A quorum disk that has been found, with its threads.
@@ -28,6 +29,7 @@ impl OpenSlot {
     pub(super) fn start(
         slot: Slot,
         seat: disk::Seat,
+        founding: Times,
         wwid: Option<&str>,
         inbox: EventSender,
     ) -> io::Result<Self> {
@@ -39,8 +41,13 @@ impl OpenSlot {
             Box::new(move |ticket, news| report_log(SlotEvent::Log(ticket, news), None));
         Ok(Self {
             name: seat.disk.clone(),
-            writer: Writer::for_slot(seat.log_name(), seat.times, seat.node.0, report_log)?,
-            contender: Contender::for_slot(seat, wwid.map(str::to_owned), Box::new(report))?,
+            writer: Writer::for_slot(seat.log_name(), founding, seat.node.0, report_log)?,
+            contender: Contender::for_slot(
+                seat,
+                founding,
+                wwid.map(str::to_owned),
+                Box::new(report),
+            )?,
             ownership: None,
             proof: Instant::ZERO,
         })

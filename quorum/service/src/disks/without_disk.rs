@@ -223,7 +223,7 @@ impl Disks {
             Ok(()) | Err(_) => {}
         }
         let seat = self.seat_at(&substitute_disk(&cx.places.state), None);
-        disk::create_log(&seat, CREATE_TIMEOUT)?;
+        disk::create_log(&seat, self.founding, CREATE_TIMEOUT)?;
         let slot = self.custody.continue_without_disk(&mut cx.node, clock());
         let slot = slot.ok_or("the cluster now uses a set of quorum disks")?;
         self.open_slot(cx, slot, seat, None)?;

@@ -149,6 +149,24 @@ pub(crate) fn fast_profile_finding<'a>(
     })
 }
 
+/// Describes each latency whose worst value under `current` is too high for `candidate`.
+pub(crate) fn excesses(
+    current: &ClusterTimes,
+    candidate: &ClusterTimes,
+    nodes: &[(&String, WorstLatencies)],
+) -> Vec<String> {
+    let mut tolerated = Latencies::tolerated(current, candidate);
+    // A command may have to wait for another on the same path.
+    tolerated.disk_round /= 2;
+    let limits = NAMES.into_iter().zip(in_ms(tolerated)).enumerate();
+    let excesses = limits.filter_map(|(index, (what, limit))| {
+        let values = nodes.iter().map(|(name, one)| (one.worst_ms[index], name));
+        let (worst, node) = values.max()?;
+        (worst > limit).then(|| format!("{what} {worst} ms on {node} (limit {limit})"))
+    });
+    excesses.collect()
+}
+
 fn in_ms(all: Latencies) -> [u64; 3] {
     [all.timer, all.disk_round, all.heartbeat_gap].map(whole_ms)
 }

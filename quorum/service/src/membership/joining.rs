@@ -3,10 +3,12 @@
 use crate::base::Context;
 use crate::base::client::{Ask, not_found_error};
 use crate::base::host::record_port_addresses;
+use crate::membership::profile::StoredNote;
 use quorum_api::admin::Problem;
 use quorum_api::requests::{Invitation, Invite};
 use quorum_arbiter::host::now;
 use quorum_core::change::code;
+use quorum_core::node::internal::ProfileChanges;
 use quorum_net::invite::Invitations;
 use quorum_net::seat::Known;
 use serde::{Deserialize, Serialize};
@@ -54,10 +56,19 @@ pub struct Admission {
     pub log_bytes: Option<(u64, u64)>,
     /// `pr` or `scsi2`.
     pub mode: String,
-    /// The timing profile.
+    /// The timing profile with which the cluster was created.
     pub profile: String,
     /// The other nodes.
     pub nodes: Vec<Known>,
+}
+
+/// An admission with the note that gives the joiner the cluster's present times.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Welcome {
+    #[serde(flatten)]
+    pub(crate) admission: Admission,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) profile_note: Option<StoredNote>,
 }
 
 /// Creates an invitation. The other nodes need not know about it.
@@ -89,7 +100,7 @@ pub(crate) fn invite(cx: &Context, invitations: &Invitations, ask: Ask, invite: 
 
 /// Returns the reply for a newly admitted node, or `None` if the local replica does not list it
 /// yet.
-pub(crate) fn admission(cx: &Context, name: &str) -> Option<Admission> {
+pub(crate) fn admission(cx: &Context, name: &str) -> Option<Welcome> {
     let views = cx.node.views();
     let node = views.nodes.get(name)?.number;
     let others = views.nodes.values().filter(|one| one.number != node);
@@ -101,7 +112,7 @@ pub(crate) fn admission(cx: &Context, name: &str) -> Option<Admission> {
             addresses: addresses.collect(),
         })
     });
-    Some(Admission {
+    let admission = Admission {
         cluster: cx.seat.cluster.clone(),
         name: cx.seat.name.clone(),
         node: node.0,
@@ -111,5 +122,10 @@ pub(crate) fn admission(cx: &Context, name: &str) -> Option<Admission> {
         mode: cx.seat.mode.clone(),
         profile: cx.seat.profile.clone(),
         nodes: nodes.collect(),
+    };
+    let note = cx.node.profile_note_for_joiner();
+    Some(Welcome {
+        admission,
+        profile_note: note.map(|note| StoredNote::new(&cx.seat, note)),
     })
 }

@@ -9,6 +9,7 @@ pub mod joining;
 pub mod leaving;
 pub(crate) mod links;
 pub(crate) mod networks;
+pub(crate) mod profile;
 pub(crate) mod readdress;
 pub(crate) mod references;
 pub mod shutdown;

@@ -3,6 +3,7 @@
 pub(crate) mod check;
 pub(crate) mod output;
 pub(crate) mod preflight;
+pub(crate) mod profile;
 pub(crate) mod pulse;
 pub(crate) mod recheck;
 pub(crate) mod reload;

@@ -51,6 +51,7 @@ pub(crate) fn own_report_builder(sources: Sources<'_>) -> impl FnOnce() -> Value
     );
     let (mut reader, journal_trouble) = (cx.journal.reader(0), cx.journal.trouble());
     let up_for = now.at.saturating_since(cx.started);
+    let profile = crate::membership::profile::running_name(&cx.node);
     move || {
         let mut status = status();
         // Omit the parameters: the report's configuration has them, with secrets redacted.
@@ -82,7 +83,7 @@ pub(crate) fn own_report_builder(sources: Sources<'_>) -> impl FnOnce() -> Value
                 "journal_trouble": journal_trouble,
             },
             "timings": {
-                "profile": seat.profile,
+                "profile": profile,
                 "heartbeat_s": times.heartbeat.as_secs_f64(),
                 "lease_s": times.lease.as_secs_f64(),
                 "challenge_wait_s": disk.challenge_wait.as_secs_f64(),

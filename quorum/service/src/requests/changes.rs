@@ -206,7 +206,8 @@ pub(crate) fn hold_cluster(HoldCluster { for_ms }: HoldCluster) -> ParsedChange 
 /// instead.
 fn managed_key_error(key: &str) -> Option<Problem> {
     let next = match key.strip_prefix("cluster/")? {
-        "name" | "mode" | "profile" => {
+        "profile" => "qctl cluster set profile=NAME",
+        "name" | "mode" => {
             "this setting is chosen when the cluster is created: qctl cluster create --help"
         }
         "disk" => "qctl cluster disk NEW",

@@ -34,6 +34,11 @@ pub(crate) fn on_join_request(
     hosting: &mut Hosting,
     joiner: InvitedJoiner,
 ) {
+    if crate::membership::profile::changing(&cx.node, now()).is_some() {
+        return joiner.refuse(
+            "the cluster's timing profile is changing; join when qctl status no longer shows that",
+        );
+    }
     let joiner = versions::refuse_if_too_old(cx, joiner);
     let Some(joiner) = joiner.and_then(|joiner| hosting.intercept_witness(cx, invitations, joiner))
     else {

@@ -6,7 +6,7 @@ use crate::base::client::{Ask, Verb as Method};
 use crate::base::clock;
 use crate::disks::hosting::stopping::stopped_node;
 use crate::membership::{joining, leaving, readdress};
-use crate::queries::{check, output, preflight, recheck, reload, report, visibility};
+use crate::queries::{check, output, preflight, profile, recheck, reload, report, visibility};
 use crate::requests::pending::root_required_error;
 use crate::requests::{access, changes, config_plan, consent, dry_run, reads};
 use crate::status::metrics;
@@ -140,6 +140,12 @@ impl Service {
             Kind::ReloadGroup => Member(|s, ask| {
                 ask.parse_and_handle(|ask, request| {
                     reload::start(&mut s.cx, &mut s.queries, ask, request);
+                });
+            }),
+            Kind::SetProfile => Member(|s, ask| {
+                ask.parse_and_handle(|ask, request| {
+                    let versions = s.versions.document(&s.cx, &s.hosting);
+                    profile::start(&mut s.cx, &mut s.queries, &versions, ask, request);
                 });
             }),
             Kind::Invite => Member(|s, ask| {
@@ -296,6 +302,9 @@ impl Service {
             Ok(change) => change,
             Err(problem) => return ask.reply.fail(problem),
         };
+        if let Some(problem) = profile::refusal(&self.cx, &verb) {
+            return ask.reply.fail(problem);
+        }
         if let Err(problem) = consent::bind(&self.cx, &mut ask, &verb) {
             return ask.reply.fail(problem);
         }

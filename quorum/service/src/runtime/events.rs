@@ -12,7 +12,9 @@ use crate::membership::links::Links;
 use crate::power;
 use crate::queries::check::Look;
 use crate::queries::pulse::FACTS_TICKET;
-use crate::queries::{check, output, preflight, pulse, recheck, reload, report, visibility};
+use crate::queries::{
+    check, output, preflight, profile, pulse, recheck, reload, report, visibility,
+};
 use crate::requests::{access, changed_checks, joiners};
 use crate::status::alerts;
 use quorum_arbiter::host::now;
@@ -257,6 +259,7 @@ impl Service {
             | Message::AskConfirmed { .. }
             | Message::Answer { .. }
             | Message::Everywhere { .. }
+            | Message::Profile { .. }
             | Message::HandedOver
             | Message::Greeting
             | _ => self.cx.node.message(clock(), from, message),
@@ -320,6 +323,11 @@ impl Service {
                 let obstacle = self.destroy.objection(&self.cx, stopped);
                 self.queries.reply_now(&mut self.cx, reply_to, &obstacle);
             }
+            Question::Profile => {
+                let latencies = self.history.latency.worst();
+                let readiness = profile::Readiness::of(&self.cx, &self.disks, latencies);
+                self.queries.reply_now(&mut self.cx, reply_to, &readiness);
+            }
             Question::End { by } => self.destroy.on_end(
                 &mut self.cx,
                 &mut self.disks,
@@ -371,6 +379,9 @@ impl Service {
             }
             Purpose::CheckResults(changed, checks) => {
                 changed_checks::finish(&self.cx, ask, *changed, &checks, outcome);
+            }
+            Purpose::Profile(to, request) => {
+                profile::finish(&mut self.cx, ask, to, &request, outcome);
             }
             Purpose::Reload(group) => reload::finish(&self.cx, ask, &group, outcome),
             Purpose::Report => {

@@ -46,6 +46,7 @@ use crate::http::{AdminServer, HttpsServer};
 use crate::membership::beat_queue::BeatQueue;
 use crate::membership::destroy::DestroyDriver;
 use crate::membership::links::Links;
+use crate::membership::profile::ProfileDriver;
 use crate::membership::readdress::SeatSync;
 use crate::membership::versions::Reports;
 use crate::power::FenceAgents;
@@ -136,6 +137,7 @@ pub struct Service {
     onsets: Onsets,
     hosting: Scheduled<Hosting>,
     seat_sync: Scheduled<SeatSync>,
+    profile: Scheduled<ProfileDriver>,
     queries: Scheduled<PeerQueries>,
     destroy: Scheduled<DestroyDriver>,
 }

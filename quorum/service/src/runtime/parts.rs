@@ -67,6 +67,7 @@ impl Service {
         timers.run(at, cx, &mut self.links, for_links);
         timers.run(at, cx, &mut self.versions, ());
         timers.run(at, cx, &mut self.seat_sync, &|| !self.pending.is_empty());
+        timers.run(at, cx, &mut self.profile, ());
         timers.run(at, cx, &mut self.stored, ());
         timers.run(at, cx, &mut self.disks, ());
         timers.run(at, cx, &mut self.hosting, ());

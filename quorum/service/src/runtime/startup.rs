@@ -31,6 +31,7 @@ use crate::http::{AdminServer, AdminSettings, HttpsServer};
 use crate::membership::beat_queue::BeatQueue;
 use crate::membership::destroy::DestroyDriver;
 use crate::membership::links::Links;
+use crate::membership::profile::{ProfileDriver, read_note};
 use crate::membership::readdress::SeatSync;
 use crate::membership::{links, networks};
 use crate::queries::check::SelfCheck;
@@ -45,7 +46,7 @@ use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::arbitration::NodeNumber;
 use quorum_core::ids::Incarnation;
-use quorum_core::node::internal::Reporting;
+use quorum_core::node::internal::{ProfileChanges, Reporting};
 use quorum_core::node::{Node, Origin};
 use quorum_core::resource::internal::Stepping;
 use quorum_net::comms::{BeatEvent, Beats, Records};
@@ -75,7 +76,13 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         unreachable!("a seat is checked when it is read")
     };
     let me = seat.number();
-    let times = profile.cluster_times(mode);
+    let (founding, note) = (
+        profile.times(mode),
+        read_note(&places.state, &seat.cluster)?,
+    );
+    let times = note
+        .map_or(profile, |note| note.starts_with)
+        .cluster_times(mode);
     let journal = Journal::open(&places.state)?;
     let for_alerts = journal.reader_from_now();
     let (store, replica, notices) = Store::open(&places.state, Some(cluster))?;
@@ -89,8 +96,8 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
     for notice in &notices {
         journal.log_event(event_text::store_event(notice));
     }
-    let (database, arbitration) = (replica.database(), times.arbitration);
-    let hosting = Hosting::start(places, &seat, arbitration, &identity, database, &journal)?;
+    let database = replica.database();
+    let hosting = Hosting::start(places, &seat, founding, &identity, database, &journal)?;
     let (inputs, inbox) = crate::base::inbox::channel();
     let inbox_tx = inputs.wrapping(Input::Common);
     let own_disk = disk::Seat {
@@ -105,7 +112,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         state_dir: places.state.clone(),
         runtime_dir: places.run.clone(),
     };
-    let disks = Disks::new(own_disk, &seat, inbox_tx.clone())?;
+    let disks = Disks::new(own_disk, founding, &seat, inbox_tx.clone())?;
     let invitations = Invitations::default();
     let to = inbox_tx.clone();
     let beat_queue = BeatQueue::default();
@@ -151,6 +158,9 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         .without_released_states()
         .with_size(crate::groups::guests::host_capacity());
     node.enable_steps();
+    if let Some(note) = note {
+        node.restore_profile_note(clock, note);
+    }
     if seat.without_disk {
         // An operator has confirmed that every other machine is off.
         node.start_alone(clock);
@@ -311,6 +321,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         machine_facts: MachineFacts::new(inputs.wrapping(Input::Facts)),
         watches: timers.add(Watches::default()),
         seat_sync: timers.add(SeatSync::new(&places.state)),
+        profile: timers.add(ProfileDriver::default()),
         queries: timers.add(PeerQueries::new()?),
         stored: timers.add(StoredReplica {
             writer: store_writer,

@@ -91,7 +91,7 @@ fn service(dir: &Path) -> Service {
     };
     seat.write(&places.state).unwrap();
     let service = Service::open(&places, PathBuf::from("/bin/false")).unwrap();
-    disk::create_log(&service.disks.seat, TIMEOUT).unwrap();
+    disk::create_log(&service.disks.seat, service.disks.seat.times, TIMEOUT).unwrap();
     service
 }
 

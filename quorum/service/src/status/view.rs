@@ -129,7 +129,8 @@ fn common_conditions(
     evidence: &Evidence,
 ) -> Vec<Condition> {
     let (votes, has_owner) = (&evidence.votes, status.owner.is_some());
-    let mut found = Vec::from_iter(lost_quorum(node, votes).filter(|_| !has_owner));
+    let mut found = Vec::from_iter(crate::membership::profile::condition(node, now.at));
+    found.extend(lost_quorum(node, votes).filter(|_| !has_owner));
     found.extend_from_slice(&evidence.conditions);
     found.extend(own_membership(node, status, now));
     found.extend(machine_conditions(

@@ -12,7 +12,7 @@ use quorum_core::Instant;
 use quorum_core::arbitration::internal::{
     InternalGuards, Lineage, Message, Order, PathTraits, Request, Setup,
 };
-use quorum_core::arbitration::{Config, Event, KeyMarks, NodeNumber, Refused, Stopped};
+use quorum_core::arbitration::{ClusterTag, Config, Event, KeyMarks, NodeNumber, Refused, Stopped};
 use quorum_core::disks::manager::{
     ArbiterOrder, Contention, Hold, Slot, SlotEvent, SlotTransition,
 };
@@ -127,7 +127,7 @@ impl World {
         in_line: bool,
         asks_first: bool,
     ) -> Result<Arbiter, &'static str> {
-        let (host, times) = (&self.hosts[&number], self.times.arbitration);
+        let (host, times) = (&self.hosts[&number], self.times_of(number).arbitration);
         if self.now < host.slots.obstacles.is_twin_until {
             return Err("another copy of this node is running");
         }
@@ -162,7 +162,10 @@ impl World {
         (lineage, has_old_writes): (Lineage, bool),
         (stands_in_line, asks_first): (bool, bool),
     ) -> Setup {
-        let mut config = Config::new(self.mode, "sim", NodeNumber(number), self.times.arbitration);
+        let times = self.times_of(number).arbitration;
+        let mut config = Config::new(self.mode, "sim", NodeNumber(number), times);
+        // The keys keep the tag of the times with which the cluster was created.
+        config.cluster = ClusterTag::from_bits(self.founding_tag().bits());
         config.paths = paths.count();
         config.policy.wait = true;
         config.policy.has_log = true;

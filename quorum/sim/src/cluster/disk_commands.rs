@@ -205,6 +205,6 @@ impl World {
     /// Draws the round-trip time of a disk command.
     fn draw_disk_round_trip(&mut self) -> Duration {
         let most = u64::try_from(self.times.arbitration.round_trip.as_micros()).unwrap_or(0);
-        Duration::from_micros(200 + self.rng.below(most * 9 / 10))
+        Duration::from_micros(200 + self.rng.below(most * 9 / 10)) + self.profiles.disk_delay
     }
 }

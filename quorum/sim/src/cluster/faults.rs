@@ -302,6 +302,8 @@ impl World {
             self.wipe(disk);
         }
         self.host(number).files = [DatabaseReplica::default()].into();
+        let own = &mut self.host(number).profile;
+        (own.note, own.backup, own.is_invited) = (None, None, true);
         if let Some(ticket) = self.request_change(on, admission(number)) {
             self.count("operator: invite");
             self.operators.invited.insert(ticket, number);

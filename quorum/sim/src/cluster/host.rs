@@ -84,6 +84,7 @@ pub(super) struct Host {
     pub(super) set: Option<LastSet>,
     /// The persistent record that the node has given up its disks for a recovery.
     pub(super) given_up: Option<u64>,
+    pub(super) profile: super::profiles::HostProfile,
     pub(super) monitors: Monitors,
     pub(super) mount: Option<Mount>,
     /// The recorder of outages, or `None` if this simulation keeps no history.
@@ -128,6 +129,7 @@ impl Host {
             seat: QuorumDiskRecord::default(),
             set: None,
             given_up: None,
+            profile: super::profiles::HostProfile::default(),
             monitors: Monitors::default(),
             mount: None,
             recorder: None,

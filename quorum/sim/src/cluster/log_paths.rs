@@ -114,7 +114,7 @@ impl World {
         if list.is_empty() {
             return Err("the disk does not open");
         }
-        let watch_at = self.local_time(number) + self.times.arbitration.defend_interval;
+        let watch_at = self.local_time(number) + self.times_of(number).arbitration.defend_interval;
         Ok(LogPaths {
             list,
             writable: None,
@@ -202,7 +202,7 @@ impl World {
         let lost = self.lost_write(number, disk);
         let lost = lost.filter(|(link, _)| !working.contains(link));
         self.set_lost_write(number, disk, lost);
-        let next = self.local_time(number) + self.times.arbitration.defend_interval;
+        let next = self.local_time(number) + self.times_of(number).arbitration.defend_interval;
         let Some(paths) = self.arbiter(number, slot).map(|it| &mut it.paths) else {
             return;
         };

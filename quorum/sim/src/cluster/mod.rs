@@ -32,6 +32,7 @@
 //! | groups with dependencies and priorities | `ordered_runs` |
 //! | health checks, retries and tolerated silences | `health_checks`, `recovery_runs` |
 //! | nodes that are marked absent | `absence_runs` |
+//! | changes of the timing profile | `profiles`, `profile_runs` |
 //! | disks without APTPL | `no_aptpl_runs` |
 //! | the reservations of data disks | `data_disks` |
 //! | the steps before starts and stops | `order_steps` |
@@ -106,6 +107,8 @@ mod partitions;
 mod peer_views;
 mod plan;
 mod power;
+mod profile_runs;
+mod profiles;
 mod random_runs;
 mod recorders;
 mod recovery;
@@ -145,7 +148,10 @@ pub mod internal {
     pub use super::partitions::failover::measure_failover;
     pub use super::partitions::simulate as run_partition;
     pub use super::plan::{run_ignoring_old_writes, seeds_with_san};
+    pub use super::profile_runs::run_with_profile_changes;
     pub use super::recovery_runs::run_with_recovery;
+    #[cfg(feature = "script")]
+    pub use super::script::profiles::script_with_profile_guards;
     pub use super::write_faults::run_with_write_faults;
 }
 

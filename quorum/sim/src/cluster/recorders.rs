@@ -33,7 +33,7 @@ impl World {
         act: impl FnOnce(&mut Tracker, &Node, &Scene<'_>) -> T,
     ) -> Option<T> {
         self.hosts[&number].recorder.as_ref()?;
-        let (now, times) = (self.time(number), self.times);
+        let (now, times) = (self.time(number), self.times_of(number));
         let host = self.host(number);
         let (recorder, node) = (host.recorder.as_mut()?, host.node.as_ref()?);
         let scene = scene(NodeNumber(number), node, now);

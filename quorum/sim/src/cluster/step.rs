@@ -3,6 +3,7 @@
 use super::disk_commands::InFlightCommand;
 use super::host::QuorumDiskRecord;
 use super::power::PowerStep;
+use super::profiles::ProfileStep;
 use quorum_core::Instant;
 use quorum_core::arbitration::internal::Message as ArbiterMessage;
 use quorum_core::disks::manager::{self, Slot};
@@ -98,6 +99,8 @@ pub(super) enum Step {
     Probe(u8),
     /// An event of a fence agent or a power device.
     Power(PowerStep),
+    /// This incarnation of the service takes a step in a change of the profile.
+    Profile(u8, u64, ProfileStep),
 }
 
 impl Step {
@@ -114,6 +117,7 @@ impl Step {
             | Self::Found(number, _)
             | Self::Link(number, ..)
             | Self::Power(PowerStep::Result((number, ..), _))
+            | Self::Profile(number, _, ProfileStep::Stored(_) | ProfileStep::Stop)
             | Self::Arbiter { number, .. }
             | Self::Disk { number, .. }
             | Self::DiskSearchDone { number, .. }
@@ -135,6 +139,7 @@ impl Step {
             | Self::Databases
             | Self::Probe(_)
             | Self::Power(_)
+            | Self::Profile(.., ProfileStep::Start)
             | Self::RetryRequest(_) => None,
         }
     }

@@ -23,7 +23,7 @@ use quorum_core::ids::{Incarnation, NodeNumber};
 use quorum_core::level::Level;
 use quorum_core::membership::AbsenceGuards;
 use quorum_core::membership::Body;
-use quorum_core::node::internal::Reporting;
+use quorum_core::node::internal::{ProfileChanges, Reporting};
 use quorum_core::node::{Guards, Node, Now, Origin};
 use quorum_core::placement;
 use quorum_core::resource::internal::Stepping;
@@ -139,6 +139,7 @@ pub struct World {
     pub(super) data_disks: super::data_disks::DataDisks,
     pub(super) order_steps: super::order_steps::OrderSteps,
     pub(super) roll: super::roll::RollHosts,
+    pub(super) profiles: super::profiles::Profiles,
     pub(super) health_checks: super::health_checks::HealthChecks,
     /// The invariant checkers.
     pub checkers: Checkers,
@@ -236,6 +237,7 @@ impl World {
             data_disks: super::data_disks::DataDisks::default(),
             order_steps: super::order_steps::OrderSteps::default(),
             roll: super::roll::RollHosts::default(),
+            profiles: super::profiles::Profiles::default(),
             health_checks: super::health_checks::HealthChecks::default(),
             checkers: Checkers::default(),
             counts: BTreeMap::new(),
@@ -345,7 +347,7 @@ impl World {
             |world: &Self, number: u8, life: u64| world.hosts[&number].incarnation == life;
         match step {
             Step::Datagram(from, to, packet) => {
-                let (now, old) = (self.now, self.times.suspect_proof_age());
+                let (now, old) = (self.now, self.times_of(to).suspect_proof_age());
                 let needs_grants = self.truth.database.views().cluster.has_level(Level::TWO);
                 let host = self.host(to);
                 host.packets += 1;
@@ -453,7 +455,11 @@ impl World {
             Step::Probe(number) => self.probe_gateway(number),
             Step::Roll => self.poll_roll(),
             Step::Power(step) => self.step_power(step),
+            Step::Profile(number, life, step) if is_current(self, number, life) => {
+                self.step_profile(number, step);
+            }
             Step::Monitors(..)
+            | Step::Profile(..)
             | Step::Performed(..)
             | Step::Attempt(..)
             | Step::Found(..)
@@ -487,6 +493,7 @@ impl World {
         self.feed_arbiters(number);
         self.drain_manager_outputs(number);
         self.perform_order_steps(number);
+        self.drive_profile(number);
         self.note_transition(number);
         Checkers::check_node(self, number);
         self.schedule_wake_up(number);
@@ -499,7 +506,8 @@ impl World {
     pub(super) fn schedule_wake_up(&mut self, number: u8) {
         let host = &self.hosts[&number];
         let Some(node) = &host.node else { return };
-        let arbiter = host.slots.next_deadline(&self.times.arbitration);
+        let times = self.times_of(number).arbitration;
+        let arbiter = host.slots.next_deadline(&times);
         let due = [node.next_deadline(), arbiter].into_iter().flatten().min();
         let Some(due) = due else { return };
         let at = host
@@ -508,7 +516,7 @@ impl World {
             .max(self.now + WAKE_INTERVAL_MIN);
         if host.wakes_at.is_none_or(|wakes| at < wakes) {
             let late = if self.rng.chance(self.chances.late_timers) {
-                let most = self.times.arbitration.lateness.as_micros() / 2;
+                let most = times.lateness.as_micros() / 2;
                 Duration::from_micros(self.rng.below(u64::try_from(most).unwrap_or(0)))
             } else {
                 Duration::ZERO
@@ -550,7 +558,8 @@ impl World {
     /// their running resources.
     pub(super) fn start(&mut self, number: u8, file: DatabaseReplica) {
         let now = self.time(number);
-        let (times, guards, started_at) = (self.times, self.guards, self.now);
+        let (note, profile_guards) = (self.read_profile_note(number), self.profiles.guards);
+        let (times, guards, started_at) = (self.times_of(number), self.guards, self.now);
         let absence_guards = self.absence_guards;
         let (uptime, power_guards) = (self.power.power_up(number, self.now), self.power.guards);
         let (node_limit, has_steps) = (self.node_limit, self.order_steps.are_enabled);
@@ -576,6 +585,10 @@ impl World {
             .with_guards(guards)
             .without_released_states();
         node.set_node_limit(node_limit);
+        node.set_profile_guards(profile_guards);
+        if let Some(note) = note {
+            node.restore_profile_note(now, note);
+        }
         if has_steps {
             node.enable_steps();
         }
@@ -682,7 +695,8 @@ impl World {
 
     pub(super) fn resume(&mut self, number: u8) {
         let now = self.now;
-        let counts = self.times.heartbeat + self.times.arbitration.lateness;
+        let times = self.times_of(number);
+        let counts = times.heartbeat + times.arbitration.lateness;
         let host = self.host(number);
         if host.stalled_until.is_none_or(|until| until > now) {
             return;
@@ -756,11 +770,11 @@ impl World {
 
     /// Returns the latest allowed local time at which a host's groups freeze.
     fn freeze_deadline(&self, number: u8) -> Option<Instant> {
-        let host = &self.hosts[&number];
+        let (host, times) = (&self.hosts[&number], self.times_of(number));
         let stop = if host.by_signals {
-            self.times.freeze_by_signals
+            times.freeze_by_signals
         } else {
-            self.times.freeze
+            times.freeze
         };
         host.monitors.lease_expiry().map(|until| until + stop)
     }

@@ -86,7 +86,7 @@ impl World {
         if self.is_unresponsive(disk, number)
             || fault.is_some_and(|fault| fault.affects == Affected::Transfers)
         {
-            let bound = self.times.arbitration.command_bound;
+            let bound = self.times_of(number).arbitration.command_bound;
             return self.schedule_disk_update(number, slot, bound, SlotEvent::Seen(None));
         }
         self.count(if held {
@@ -196,7 +196,7 @@ impl World {
 
     /// Completes the first job after its simulated delay.
     pub(super) fn complete_first_job(&mut self, number: u8, slot: Slot) {
-        let bound = self.times.arbitration.command_bound;
+        let bound = self.times_of(number).arbitration.command_bound;
         let (now, life) = (self.now, self.hosts[&number].incarnation);
         let Some(disk) = self.slot(number, slot).map(|one| one.disk) else {
             return;

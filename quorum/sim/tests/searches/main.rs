@@ -21,6 +21,7 @@ mod no_aptpl;
 mod ordering;
 mod partitions;
 mod power;
+mod profiles;
 mod recovery;
 mod replicated;
 mod retime;

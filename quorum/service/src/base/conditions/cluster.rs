@@ -1,6 +1,6 @@
 //! The conditions of the cluster as a whole, and of its networks and secrets.
 
-use super::{Condition, Details};
+use super::{Condition, Details, ProfileChanging};
 use quorum_core::internal::{Kind, Subject};
 use serde::Serialize;
 
@@ -28,6 +28,7 @@ pub(crate) enum ClusterDetails {
         key: String,
         why: String,
     },
+    ProfileChanging(ProfileChanging),
     RollHalted {
         why: String,
     },
@@ -71,6 +72,7 @@ impl ClusterDetails {
             | Self::DatabaseFull { .. }
             | Self::PrematureSetting { .. }
             | Self::InvalidValue { .. }
+            | Self::ProfileChanging(_)
             | Self::RollHalted { .. } => Subject::Cluster,
         };
         Condition::new(subject, Details::Cluster(self))
@@ -96,6 +98,7 @@ impl ClusterDetails {
             Self::NoSuccessor { .. } => Kind::NoSuccessor,
             Self::DatabaseFull { .. } => Kind::DatabaseFull,
             Self::PrematureSetting { .. } | Self::InvalidValue { .. } => Kind::InvalidSetting,
+            Self::ProfileChanging(_) => Kind::ProfileChanging,
             Self::RollHalted { .. } => Kind::RollHalted,
             Self::ReferenceUnprobed { .. }
             | Self::ReferenceLost { .. }
@@ -124,6 +127,7 @@ impl ClusterDetails {
             ),
             Self::DatabaseFull { why } | Self::PrematureSetting { why } => why.clone(),
             Self::InvalidValue { key, why } => format!("{key} {why}"),
+            Self::ProfileChanging(change) => change.text(),
             Self::RollHalted { why } => format!("the roll has halted: {why}"),
             Self::ReferenceUnprobed { network, node, why } => {
                 format!("{node} cannot probe the references of network {network}: {why}")

@@ -7,12 +7,14 @@ mod cluster;
 mod disk;
 mod group;
 mod node;
+mod profile;
 pub(crate) mod reported;
 
 pub(crate) use cluster::ClusterDetails;
 pub(crate) use disk::DiskDetails;
 pub(crate) use group::{FaultKind, GroupDetails, ResourceFault};
 pub(crate) use node::NodeDetails;
+pub(crate) use profile::{Awaited, ProfileChanging};
 
 use quorum_core::internal::{Kind, Severity, Subject, Truth};
 use quorum_net::hosted::{DiskName, HostKind};

@@ -24,6 +24,7 @@ use quorum_core::disks::manager::{
     ArbiterOrder, Contention, Hold, LogState, SlotEvent, SlotTransition,
 };
 use quorum_core::internal::outputs::ContentionStep;
+use quorum_core::times::Times;
 use quorum_net::hosted::{DiskName, ReadPurpose, open_log};
 use scsi::disk::internal::open_promptly;
 use scsi::disk::{Disk, Options, Purpose};
@@ -115,14 +116,16 @@ impl Contender {
             };
             update.into_iter().for_each(&notify);
         };
-        Self::for_slot(seat, None, Box::new(report))
+        let founding = seat.times;
+        Self::for_slot(seat, founding, None, Box::new(report))
     }
 
     /// Like `start`, for a disk that the quorum disk manager controls. If `wwid` is given, rejects
     /// any disk with a different world-wide name, even if the configured name later resolves to
-    /// that disk.
+    /// that disk. The keys carry the tag of the `founding` times, whichever are in effect.
     pub(crate) fn for_slot(
         seat: Seat,
+        founding: Times,
         wwid: Option<String>,
         report: ReportCallback,
     ) -> io::Result<Self> {
@@ -133,6 +136,7 @@ impl Contender {
             is_twin: Arc::clone(&is_twin),
             marks: Arc::clone(&marks),
             seat,
+            founding,
             wwid,
             report,
             contention: Contention::default(),
@@ -288,6 +292,8 @@ fn lock(current_term: &CurrentTerm) -> std::sync::MutexGuard<'_, Option<Term>> {
 
 struct Worker {
     seat: Seat,
+    /// The times with which the cluster was created.
+    founding: Times,
     wwid: Option<String>,
     report: ReportCallback,
     contention: Contention,
@@ -496,7 +502,9 @@ impl Worker {
         let seat = &self.seat;
         let (name, id) = &seat.cluster;
         let mut config = Config::new(seat.mode, name, seat.node, seat.times);
-        config.cluster = ClusterTag::with_id(name, u128::from_be_bytes(id.0), &seat.times);
+        let tag = ClusterTag::with_id(name, u128::from_be_bytes(id.0), &self.founding);
+        // The cluster's own rules keep nodes with different times safe, so the tag forgets its times.
+        config.cluster = ClusterTag::from_bits(tag.bits());
         config.policy.wait = true;
         Settings {
             config,
@@ -574,13 +582,13 @@ pub(crate) fn check_disk_responds(seat: &Seat, bound: Duration) -> Result<Option
 
 /// Creates an empty log for this cluster on the disk. No other node uses the disk, so each command
 /// gets the full timeout.
-pub(crate) fn create_log(seat: &Seat, bound: Duration) -> Result<(), String> {
+pub(crate) fn create_log(seat: &Seat, founding: Times, bound: Duration) -> Result<(), String> {
     let (_, lun) = open(seat, bound, bound)?;
     let storage = lun.unfenced();
     let format = Format::for_region(storage.region_bytes(), storage.block_bytes());
     let cluster = Cluster {
         name: seat.log_name(),
-        times: seat.times.to_bytes(),
+        times: founding.to_bytes(),
     };
     let format = format.map_err(|why| why.to_string())?;
     let made = qlog::create(&storage, format, cluster, &mut |_| ());

@@ -1,6 +1,7 @@
 //! Options of founding and recovery that only `qctl` uses. They may change in any release.
 
 pub use super::disk::new_log_bytes;
+pub use crate::membership::profile::profile_in_force;
 pub use quorum_net::seat::profile_of;
 
 use super::{Founding, FoundingError, LocalNode, LogOnDisk, Recovery};

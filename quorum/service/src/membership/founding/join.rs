@@ -2,7 +2,8 @@
 
 use super::{FoundingError, LocalNode, ensure_not_a_node};
 use crate::base::initiators::{Initiators, WithInitiators};
-use crate::membership::joining::{Admission, JoinRequest, RejoinRequest};
+use crate::membership::joining::{Admission, JoinRequest, RejoinRequest, Welcome};
+use crate::membership::profile::replace_note;
 use quorum_arbiter::host::node_files::Places;
 use quorum_net::comms;
 use quorum_net::identity::Identity;
@@ -36,8 +37,8 @@ pub fn join(
     Ok(seat)
 }
 
-/// Asks the cluster to admit this machine. It creates the node's key if there is none, and writes
-/// nothing else.
+/// Asks the cluster to admit this machine. It creates the node's key if there is none. Apart
+/// from that, it only records the timing profile of a cluster that has changed it.
 ///
 /// If the machine has a seat (membership record) that no longer works, pass that seat as `former`.
 /// Only the cluster named in the seat will then admit the machine.
@@ -71,5 +72,9 @@ pub fn request_admission(
     let request = serde_json::to_vec(&WithBuild::own(request));
     let request = request.map_err(|why| FoundingError::Invalid(why.to_string()))?;
     let answer = comms::join(&identity, token, &request, within)?;
-    serde_json::from_slice(&answer).map_err(|why| FoundingError::BadAnswer(why.to_string()))
+    let welcome: Welcome =
+        serde_json::from_slice(&answer).map_err(|why| FoundingError::BadAnswer(why.to_string()))?;
+    let written = replace_note(&places.state, welcome.profile_note.as_ref());
+    written.map_err(FoundingError::from_state_io_error(places))?;
+    Ok(welcome.admission)
 }

@@ -143,9 +143,8 @@ impl Reports {
         if cx.node.views().cluster.has_level(level) {
             return Ok((Verb::RaiseLevel { level }, None));
         }
-        if let Some(obstacle) = summary::upgrade_blocker_note(&self.document(cx, hosting).machines)
-        {
-            return Err(Problem::new(code::REFUSED, obstacle.text, obstacle.next));
+        if let Some(problem) = upgrade_blocker(&self.document(cx, hosting)) {
+            return Err(problem);
         }
         if !request.yes && !crate::base::client::is_validation_only(ask) {
             let what = format!("raising the protocol level to {level} cannot be undone");
@@ -154,6 +153,12 @@ impl Reports {
         }
         Ok((Verb::RaiseLevel { level }, None))
     }
+}
+
+/// Returns a refusal if some machine may not support the newest protocol level.
+pub(crate) fn upgrade_blocker(versions: &Versions) -> Option<Problem> {
+    let obstacle = summary::upgrade_blocker_note(&versions.machines)?;
+    Some(Problem::new(code::REFUSED, obstacle.text, obstacle.next))
 }
 
 impl Part for Reports {

@@ -207,7 +207,7 @@ impl Comparison<'_> {
                 );
                 troubles.push(Issue(
                     text,
-                    format!("qctl node leave {node}, then rejoin that node"),
+                    format!("qctl status   (on {node}; shows a change of the profile)"),
                 ));
             }
             let late = Duration::from_micros(self_check.late_us);

@@ -34,7 +34,6 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
 use quorum_core::node::Message;
-use quorum_net::seat::profile_of;
 use self_check::Task;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -91,6 +90,7 @@ impl SelfCheck {
         let set = views.cluster.disks.iter().flat_map(|set| set.all());
         let task = Task {
             seat: cx.seat.clone(),
+            profile: crate::membership::profile::running_name(&cx.node),
             replica: cx.node.copy().database().clone(),
             disks: (set.cloned().collect(), disks.finder(cx)),
         };
@@ -195,9 +195,7 @@ fn compare_self_checks(
     results: BTreeMap<NodeNumber, (Look, u64)>,
 ) -> impl FnOnce() -> Check + Send + 'static {
     let Sources { cx, hosting, .. } = sources;
-    let (Some(mode), Some(profile)) = (cx.seat.mode(), profile_of(&cx.seat)) else {
-        unreachable!("a seat is checked when it is read")
-    };
+    let times = cx.times;
     let answers = results.into_iter().map(|(node, (look, clock_ms))| {
         let answer = CheckReply {
             self_check: look,
@@ -215,7 +213,7 @@ fn compare_self_checks(
     move || {
         let compared = Comparison {
             views: &views,
-            times: &profile.cluster_times(mode),
+            times: &times,
             replies: answers,
             online,
             has_owner,

@@ -91,6 +91,8 @@ pub(crate) struct Look {
 /// The inputs of a self-check.
 pub(super) struct Task {
     pub(super) seat: Seat,
+    /// The profile whose times the node uses.
+    pub(super) profile: &'static str,
     pub(super) replica: Database,
     /// The cluster's set of quorum disks, and the finder that locates them on this host.
     pub(super) disks: (Vec<DiskPlace>, Finder),
@@ -103,7 +105,7 @@ impl Task {
         let programs = groups_by_program(views).into_keys();
         let mut result = Look {
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            profile: self.seat.profile.clone(),
+            profile: self.profile.to_owned(),
             late_us: micros(measure_timer_lateness()),
             missing: programs.filter(|program| !is_installed(program)).collect(),
             memory_lock_denial: memory::denial(),

@@ -1,5 +1,5 @@
-//! What an export cannot contain, because it depends on keys and secrets or is fixed when the
-//! cluster is created. The export lists it in comments, which every version can read, and a plan
+//! What an export cannot contain, because it depends on keys and secrets or has a command of its
+//! own. The export lists it in comments, which every version can read, and a plan
 //! repeats those that the cluster lacks.
 
 use quorum_core::arbitration::Mode;
@@ -9,7 +9,9 @@ use quorum_core::times::internal::Profile;
 use quorum_core::views::check_name;
 
 const PREFIX: &str = "# Not in this file: ";
-const CREATED_WITH: &str = "# Permanent options of `qctl cluster create`: ";
+const CREATED_WITH: &str = "# Options of `qctl cluster create`: ";
+/// The same in the exports of version 0.1.5.
+const CREATED_WITH_BEFORE: &str = "# Permanent options of `qctl cluster create`: ";
 const HTTPS: &str = "HTTPS access (qctl access open)";
 const TOKENS: &str = "access tokens (qctl access grant)";
 const SECRETS: &str = "secrets (qctl secret set)";
@@ -35,7 +37,7 @@ fn omitted(database: &Database) -> Vec<String> {
         .collect()
 }
 
-/// Formats the permanent options, if this version knows them.
+/// Formats the profile and the mode, if this version knows them.
 fn creation_options(profile: &str, mode: &str) -> Option<String> {
     let (profile, mode) = (Profile::from_name(profile)?, Mode::from_name(mode)?);
     Some(format!(
@@ -50,22 +52,32 @@ fn own_creation_options(database: &Database) -> Option<String> {
     creation_options(text("cluster/profile")?, text("cluster/mode")?)
 }
 
-/// Returns a remark if `file` was exported from a cluster with other permanent options.
-fn creation_remark(file: &str, database: &Database) -> Option<String> {
-    let listed = file
-        .lines()
-        .find_map(|line| line.trim().strip_prefix(CREATED_WITH))?;
+/// Returns a remark for the profile and for the mode, if `file` was exported with another.
+fn creation_remarks(file: &str, database: &Database) -> Option<[Option<String>; 2]> {
+    let listed = file.lines().map(str::trim).find_map(|line| {
+        let mut prefixes = [CREATED_WITH, CREATED_WITH_BEFORE].into_iter();
+        prefixes.find_map(|prefix| line.strip_prefix(prefix))
+    })?;
     let (profile, mode) = listed.strip_prefix("--profile ")?.split_once(" --mode ")?;
-    let (theirs, ours) = (
-        creation_options(profile, mode)?,
-        own_creation_options(database)?,
+    let (profile, mode) = (
+        Profile::from_name(profile)?.name(),
+        Mode::from_name(mode)?.name(),
     );
-    (theirs != ours).then(|| {
-        format!(
-            "the exported cluster had {theirs}, but this one has {ours}, which no file can change. \
-             To keep the exported times, create this cluster again with {theirs}"
-        )
-    })
+    let other = |key, theirs| database.get(key)?.text().filter(|ours| *ours != theirs);
+    Some([
+        other("cluster/profile", profile).map(|ours| {
+            format!(
+                "the exported cluster had the profile {profile}, but this one has {ours}, which no \
+                 file changes. To get the exported times: qctl cluster set profile={profile}"
+            )
+        }),
+        other("cluster/mode", mode).map(|ours| {
+            format!(
+                "the exported cluster had --mode {mode}, but this one has --mode {ours}, which only \
+                 a new cluster can change"
+            )
+        }),
+    ])
 }
 
 /// Returns the comments that end an export.
@@ -99,8 +111,10 @@ pub(crate) fn remarks(file: &str, database: &Database) -> Vec<String> {
         .filter(is_known)
         .filter(|text| !present.iter().any(|one| one == text));
     let remarks = missing.map(|text| format!("the exported cluster also had {text}"));
-    creation_remark(file, database)
+    creation_remarks(file, database)
         .into_iter()
+        .flatten()
+        .flatten()
         .chain(remarks)
         .take(REMARKS_MAX)
         .collect()

@@ -38,7 +38,8 @@ pub(super) fn check_right_to_act(world: &mut World, number: u8) -> Option<String
     let confirmed_at = reservations.confirmed_at.values().max().copied();
     let end = host.clock.to_world_time(until);
     let span = end.saturating_since(confirmed_at.unwrap_or(Instant::ZERO));
-    let is_too_long = span > world.times.with_drift_margin(world.times.lease);
+    let times = world.times_of(number);
+    let is_too_long = span > times.with_drift_margin(times.lease);
     (is_too_long && have_all_clocks_run(world)).then(|| {
         let ms = span.as_millis();
         format!("{number} may act until {ms} ms after a disk last confirmed an owner")
@@ -53,7 +54,10 @@ pub(super) fn check_right_to_answer(world: &World, number: u8, done: Position) -
         return None;
     }
     let confirmed_at = *world.checkers.reservations.confirmed_at.get(&number)?;
-    let (span, times) = (world.now.saturating_since(confirmed_at), &world.times);
+    let (span, times) = (
+        world.now.saturating_since(confirmed_at),
+        world.times_of(number),
+    );
     let is_too_late = span > times.with_drift_margin(times.arbitration.self_stop);
     (is_too_late && have_all_clocks_run(world)).then(|| {
         let ms = span.as_millis();

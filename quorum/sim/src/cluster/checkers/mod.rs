@@ -118,6 +118,7 @@ impl Checkers {
     /// Checks an owner that marks the disk as handed over.
     pub(super) fn check_hand_over(world: &mut World, number: u8) {
         if world.checkers.is_scripted {
+            world.count("parks");
             let found = placement::check_hand_over(world, number);
             Self::record_violations(world, found);
         }

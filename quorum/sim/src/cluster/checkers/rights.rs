@@ -110,7 +110,7 @@ pub(super) fn check_suspicion_due(world: &mut World, number: u8, owner: u8) -> O
     }
     let listened = world.now.saturating_since(silence.since);
     let listened = listened.saturating_sub(silence.stalled);
-    let times = &world.times;
+    let times = world.times_of(number);
     // Allow for clock drift, and for the small part of a stall that the node counts as time without
     // contact with the owner.
     let least = times.suspicion() * 9 / 10;
@@ -134,7 +134,7 @@ pub(super) fn check_may_contend(world: &mut World, number: u8) -> Option<String>
     let host = &world.hosts[&number];
     let since = world.now.saturating_since(host.started_at);
     let knows_nobody = host.silence.heard_at <= host.started_at;
-    if knows_nobody && since < world.times.discovery * 9 / 10 {
+    if knows_nobody && since < world.times_of(number).discovery * 9 / 10 {
         let ms = since.as_millis();
         return Some(format!("{number} contends {ms} ms after its start"));
     }

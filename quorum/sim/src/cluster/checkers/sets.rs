@@ -9,13 +9,14 @@ use quorum_core::membership::Role;
 use quorum_core::views::DiskSet;
 
 /// Checks that two nodes never give orders at the same time. An owner starts giving orders once its
-/// epoch is durable, and stops when its proof of ownership expires.
+/// epoch is durable, and stops when its proof of ownership expires. It gives none while the
+/// profile changes.
 pub(super) fn check_single_owner(world: &World, number: u8) -> Option<String> {
     let orders = |number: &u8| {
         let (host, now) = (&world.hosts[number], world.local_time(*number));
         let node = host.node.as_ref()?;
-        let until = host.custody.proof()? + world.times.arbitration.self_stop;
-        node.answers_as_owner(now)
+        let until = host.custody.proof()? + world.times_of(*number).arbitration.self_stop;
+        (node.answers_as_owner(now) && !world.is_changing_profile(*number))
             .then_some(until)
             .filter(|until| now < *until)
     };

@@ -29,6 +29,9 @@
 //! * `reboot-hangs N D`: N hangs in `reboot -f`, with `RebootWatchdogSec=D`.
 //! * `bmc …`: controls the power devices; see `power/script.rs`.
 //! * `roll …`: controls and shows a roll; see `roll/script.rs`.
+//! * `profile [P]`: begins a change to the profile P, or prints each node's profile and progress.
+//! * `profile backup N`, `profile restore N`: copies N's state, or kills N and puts the copy back.
+//! * `profile disk-delay D`: each reservation command takes D longer.
 //! * `cut N…`: cuts the hosts off from their peers and the disk.
 //! * `apart N M`, `one-way N M`: cuts only one link, in both directions or one.
 //! * `out N…`, `in N…`: unplugs or reconnects all network links. The kernel reports the change, and
@@ -126,6 +129,7 @@
 //! * `healed`: the cluster has recovered, and every replica follows the log.
 //! * `kept [N…]`: every acknowledged change is in the log, or in the replica of one of these nodes.
 
+pub(super) mod profiles;
 mod recovery;
 mod targeted;
 mod write_faults;
@@ -143,6 +147,7 @@ use quorum_core::change::Verb;
 use quorum_core::database::{Database, TransactionPayload};
 use quorum_core::level::Level;
 use quorum_core::membership::AbsenceGuards;
+use quorum_core::node::internal::ProfileGuards;
 use quorum_core::node::{Answer, Guards, Interface, Node};
 use quorum_core::placement::{Seen, quarantined_nodes};
 use quorum_core::power;
@@ -156,6 +161,7 @@ pub struct Script {
     guards: Guards,
     power_guards: power::Guards,
     absence_guards: AbsenceGuards,
+    profile_guards: ProfileGuards,
     world: Option<World>,
     /// The cluster's automatic changes that have not been printed yet.
     orders: Vec<String>,
@@ -181,6 +187,7 @@ impl Script {
             guards,
             power_guards: power::Guards::ALL_ON,
             absence_guards: AbsenceGuards::ALL_ON,
+            profile_guards: ProfileGuards::ALL_ON,
             world: None,
             orders: Vec::new(),
             memory: targeted::ScriptState::default(),
@@ -216,6 +223,7 @@ impl Script {
                 self.guards,
                 self.power_guards,
                 self.absence_guards,
+                self.profile_guards,
             )?);
             if !words.has("--new") {
                 self.settle(None);
@@ -283,6 +291,7 @@ impl Script {
             "stall" => world.stall(place(0)?, typed::span(words.at(1)?)?),
             "roll" => return World::run_roll_command(world, |world| world, World::run, words),
             "hosted" => world.create_named_hosted_disks(words.at(0) == Ok("witness")),
+            "profile" => return profiles::run(world, on, words),
             "bmc" => return world.run_power_command(words),
             "host-hangs" => world.hang(place(0)?),
             "host-pauses" => world.pause_host(place(0)?),
@@ -523,6 +532,7 @@ fn build_world(
     guards: Guards,
     power_guards: power::Guards,
     absence_guards: AbsenceGuards,
+    profile_guards: ProfileGuards,
 ) -> Result<World, String> {
     let nodes = u8::try_from(words.plain.len()).map_err(|_| "too many nodes")?;
     for (word, node) in words.plain.iter().zip(1..) {
@@ -573,6 +583,7 @@ fn build_world(
     world.checkers.is_scripted = true;
     world.guards = guards;
     world.absence_guards = absence_guards;
+    world.profiles.guards = profile_guards;
     world.power.guards = power_guards;
     world.truth.unread = Some(Vec::new());
     world.timeline = Some(Vec::new());

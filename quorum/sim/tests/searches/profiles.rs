@@ -1,0 +1,17 @@
+//! Whole clusters that change their timing profile.
+
+use crate::seeds;
+use quorum_core::node::internal::ProfileGuards;
+use quorum_sim::cluster::internal::run_with_profile_changes;
+
+/// `PROFILE_SEEDS=FROM..END` selects other seeds.
+#[test]
+fn changes_of_the_profile_end_and_run_no_group_twice() {
+    let range = seeds::selected("PROFILE_SEEDS", 0..8);
+    let reached = seeds::check(range, |seed| {
+        run_with_profile_changes(seed, ProfileGuards::ALL_ON)
+    });
+    for event in ["profile changed", "fault: restore from a backup"] {
+        assert!(reached.contains(event), "{event}");
+    }
+}
