@@ -73,7 +73,7 @@ fn wait(context: &mut Context, change: &Change, inspection: &SetProfile) -> Resu
         if Instant::now() >= until {
             let message = format!("the change of the profile continues: {obstacle}");
             let next = "qctl status   (shows how to finish or undo it)";
-            return Err(Failure::new(Exit::Unknown, message, next).outcome(Outcome::Unknown));
+            return Err(Failure::new(Exit::No, message, next).outcome(Outcome::Done));
         }
         context.output.progress(&obstacle);
         std::thread::sleep(POLL_INTERVAL);

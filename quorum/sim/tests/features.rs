@@ -52,6 +52,12 @@ fn guests() {
 }
 
 #[test]
+fn changes_of_the_profile() {
+    let guards = quorum_core::node::internal::ProfileGuards::ALL_ON;
+    assert_safe(&internal::run_with_profile_changes(SEED, guards));
+}
+
+#[test]
 fn history() {
     assert_safe(&internal::run_with_history(SEED));
 }

@@ -378,6 +378,9 @@ impl Lun {
             if self.paths().current().id != path.id {
                 continue;
             }
+            if let Some(right) = right {
+                right.yield_to_overdue_round();
+            }
             let step = lock(reads).bytes().min(buffer.len() - done);
             let (cdb, piece) = (command(done..done + step), &mut buffer[done..done + step]);
             let began = Instant::now();

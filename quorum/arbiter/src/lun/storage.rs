@@ -63,6 +63,23 @@ impl AccessRight {
         now() < ownership.last_proof() + SILENCE_MAX || ownership.check().is_err()
     }
 
+    /// Keeps a read back while a reservation check is overdue, which is from half the age at which
+    /// its proof expires. On a slow disk, a read between each two commands would make it too late.
+    pub(super) fn yield_to_overdue_round(&self) {
+        let Self::Owned(ownership) = self else {
+            return;
+        };
+        let (proof, at) = (ownership.last_proof(), now());
+        let validity = ownership.proved_until().saturating_since(proof);
+        while at >= proof + validity / 2
+            && now() + READ_PAUSE < proof + validity * 9 / 10
+            && ownership.last_proof() == proof
+            && matches!(ownership.access_right(), DiskAccessRight::Proved { .. })
+        {
+            std::thread::sleep(READ_PAUSE / 4);
+        }
+    }
+
     /// Waits for the arbiter's next successful reservation check, which a slow read on the same
     /// session may have delayed. Returns `false` if ownership expires first, or if the disk must be
     /// reserved again.

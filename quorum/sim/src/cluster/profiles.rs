@@ -91,6 +91,11 @@ impl World {
         self.with_node(number, |node, now| node.change_profile(now, profile));
     }
 
+    /// Returns whether hosts may have different times.
+    pub(super) const fn has_changed_profile(&self) -> bool {
+        self.profiles.founding.is_some()
+    }
+
     /// Returns whether a change of the profile restricts a host's service.
     pub(super) fn is_changing_profile(&self, number: u8) -> bool {
         let node = self.hosts[&number].node.as_ref();

@@ -36,6 +36,11 @@ pub(super) fn check_right_to_act(world: &mut World, number: u8) -> Option<String
         return None;
     }
     let confirmed_at = reservations.confirmed_at.values().max().copied();
+    // An owner with slower times sends proofs that are older than this node's lease. Such a grant
+    // ends when its heartbeat was sent, so it gives no right.
+    if world.has_changed_profile() && until <= world.local_time(number) {
+        return None;
+    }
     let end = host.clock.to_world_time(until);
     let span = end.saturating_since(confirmed_at.unwrap_or(Instant::ZERO));
     let times = world.times_of(number);
