@@ -2,11 +2,13 @@
 //!
 //! The times are those of `medium` and slower, which an overloaded machine still keeps.
 
-use super::world::{RunningProcess, WAIT_TIMEOUT, World};
+use super::world::{RunningProcess, WAIT_TIMEOUT, World, depose_owner};
 use crate::lateness::{record_lateness, retry_if_late};
 use crate::shown::CliFixture;
 use insta::assert_snapshot;
 use nix::sys::signal::Signal;
+use qlog::Storage as _;
+use quorum_arbiter::lun::Lun;
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -58,6 +60,26 @@ impl Operator<'_> {
         document
     }
 
+    /// Runs a command that must fail with `code`, and print `words`.
+    #[track_caller]
+    fn assert_refuses(&self, line: &str, code: i32, words: &str) {
+        let page = self.run(line);
+        let unwrapped = page.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(unwrapped.contains(words), "{page}");
+        assert!(page.ends_with(&format!("[{code}]\n")), "{page}");
+    }
+
+    /// Creates another disk, which begins with `signature`.
+    fn create_disk(&self, name: &str, signature: &[u8]) {
+        let name = format!("emu:{}?nexus=maker&size=2M", self.0.file(name).display());
+        let mut disk = scsi::disk::open(&name, &scsi::disk::Options::default()).unwrap();
+        let storage = Lun::on_disk(&mut disk, WAIT_TIMEOUT).unwrap().unfenced();
+        let mut block = [0; 4096];
+        block[..signature.len()].copy_from_slice(signature);
+        storage.write_at(0, &block).unwrap();
+        storage.flush().unwrap();
+    }
+
     fn is_disk_reserved(&self) -> bool {
         let unit = scsi::emulated::snapshot_unit(&self.0.disk(9), WAIT_TIMEOUT).unwrap();
         unit.persistent_state().reservation.is_some()
@@ -66,6 +88,10 @@ impl Operator<'_> {
 
 fn retime_line(options: &str) -> String {
     format!("log retime emu:disk?nexus=n2 --node 2 --yes {options}")
+}
+
+fn plan_line(options: &str) -> String {
+    format!("log retime emu:disk?nexus=n2 --node 2 --dry-run {options}")
 }
 
 /// Starts a contender, and returns it with its epoch once it is the owner.
@@ -102,7 +128,11 @@ fn plan_changes_nothing_and_names_the_next_step() {
     plan        emu:disk?nexus=n2: the log of "qctl", at epoch 0
     old times   the profile default: survives a pause of 0.48 s, replaces a dead owner within 2.36 s
     new times   the profile medium: survives a pause of 1.45 s, replaces a dead owner within 7.2 s
-    disk        WWID WWID
+    also check  the timeouts of systemd or Pacemaker, which may depend on these times
+    disk        emu:disk?nexus=n2, WWID WWID
+    holder      none
+    content     a quorum log
+    mode        pr
     node        2
     step 1      take the disk with the profile default, wait until an old owner must have stopped, and write the new times (about 1.1 s)
     step 2      hold the disk with the profile medium, and hand it over (about 3.5 s)
@@ -219,6 +249,125 @@ fn other_logs_and_an_unknown_node_number_are_refused() {
     assert_eq!(code, 113);
     assert!(next.starts_with("qctl cluster set profile=NAME"), "{next}");
     assert_eq!(world.registrations(), 0);
+}
+
+#[test]
+fn disk_without_a_key_of_the_contenders_is_refused() {
+    let world = World::new();
+    let operator = Operator(&world);
+    let log = format!("--log={}", world.create_log_file("qctl"));
+    stop(lead(&world, 2, &[&log, OLD]).0);
+    operator.create_disk("xfs", b"XFSB");
+    operator.create_disk("sbd", b"SBD_SBD_");
+    let line = |disk| format!("log retime log --disk emu:{disk}?nexus=n2 --node 2 --yes {NEW}");
+    operator.assert_refuses(
+        &line("xfs"),
+        107,
+        "--disk with the disk that they arbitrate",
+    );
+    operator.assert_refuses(&line("xfs"), 107, "holder none content an XFS");
+    operator.assert_refuses(&(line("sbd") + " --accept-free-disk"), 113, "SBD");
+    for disk in ["xfs", "sbd"] {
+        let name = format!("emu:{}?nexus=stranger", world.file(disk).display());
+        let unit = scsi::emulated::snapshot_unit(&name, WAIT_TIMEOUT).unwrap();
+        assert!(unit.persistent_state().registrations.is_empty());
+    }
+    let plan = operator.run(&line("disk").replace("--yes", "--dry-run"));
+    assert!(plan.contains("holder      node 2 of cluster"), "{plan}");
+}
+
+/// Such a log looks like one on a LUN of its own, whose owner holds another disk.
+#[test]
+fn claimed_log_on_a_free_disk_needs_that_disk_named() {
+    let world = World::new();
+    let operator = Operator(&world);
+    operator.create_log(OLD);
+    stop(lead(&world, 1, &["--log=disk", OLD]).0);
+    depose_owner(&world);
+    let advice = "--disk 'emu:disk?nexus=n2' --accept-free-disk";
+    operator.assert_refuses(&retime_line(NEW), 107, advice);
+    let unnamed = retime_line(&format!("{NEW} --accept-free-disk"));
+    operator.assert_refuses(&unnamed, 1, "--disk");
+    assert_eq!(world.registrations(), 0);
+    operator.retime(&format!("{NEW} {}", advice.replace('\'', "")));
+    lead(&world, 1, &["--log=disk", NEW]);
+}
+
+#[test]
+fn log_without_times_needs_the_mode_and_times_of_a_scsi2_owner() {
+    let world = World::new();
+    let operator = Operator(&world);
+    operator.create_log("");
+    let old = ["--log=disk", "--mode=scsi2", OLD];
+    stop(lead(&world, 1, &old).0);
+    let new = "--takeover=12s --disk emu:disk?nexus=n2 --accept-free-disk";
+    for partial in ["", "--from medium", "--mode scsi2"] {
+        let line = retime_line(&format!("{new} {partial}"));
+        operator.assert_refuses(&line, 1, "--mode (scsi2 or pr), and their present profile");
+    }
+    let complete = format!("{new} --mode scsi2 --from medium");
+    assert_eq!(operator.retime(&complete)["progress"], "changed");
+    assert_eq!(operator.retime(&complete)["progress"], "unchanged");
+    for (options, advice) in [
+        (&old[..], "--profile medium --mode scsi2 --node 1"),
+        (&["--log=disk", OLD], "use --mode scsi2 --takeover 12s"),
+    ] {
+        let (code, output) = world.start(1, options, &[]).wait_for_exit();
+        assert_eq!(code, Some(113), "{output}");
+        assert!(output.contains(advice), "{output}");
+    }
+    lead(&world, 1, &["--log=disk", "--mode=scsi2", "--takeover=12s"]);
+}
+
+#[test]
+fn log_that_admits_any_cluster_gets_only_a_given_or_confirmed_name() {
+    let world = World::new();
+    let operator = Operator(&world);
+    operator.create_log("--cluster=");
+    let line = plan_line(NEW);
+    operator.assert_refuses(&line, 1, "name with --cluster");
+    let plan = operator.run(&format!("{line} --cluster alpha"));
+    assert!(plan.contains("new name    \"alpha\""), "{plan}");
+    stop(lead(&world, 1, &["--log=disk", OLD]).0);
+    let (plan, code) = operator.document(&line);
+    assert_eq!((code, &plan["cluster"]), (0, &json!("qctl")));
+    assert_eq!(plan["names_log"], true);
+}
+
+#[test]
+fn paused_owner_that_has_the_log_file_open_must_be_ended() {
+    let world = World::new();
+    let operator = Operator(&world);
+    let log = format!("--log={}", world.create_log_file("qctl"));
+    let (mut owner, _) = lead(&world, 1, &[&log, OLD]);
+    owner.signal(Signal::SIGSTOP);
+    let line = format!("log retime log --disk emu:disk?nexus=n2 --node 2 --yes {NEW}");
+    operator.assert_refuses(&line, 24, "a contender still has the log log open");
+    owner.signal(Signal::SIGCONT);
+    owner.assert_exits_as_lost();
+    assert_eq!(operator.code(&line), 0);
+}
+
+#[test]
+fn arguments_that_contradict_the_log_or_the_disk_are_refused() {
+    let world = World::new();
+    let operator = Operator(&world);
+    operator.create_log(OLD);
+    stop(lead(&world, 1, &["--log=disk", OLD]).0);
+    let line = |options| plan_line(&format!("{NEW} {options}"));
+    operator.assert_refuses(&line("--from fast"), 1, "the log has the profile medium");
+    operator.assert_refuses(&line("--mode scsi2"), 1, "used persistent reservations");
+    assert_eq!(operator.code(&line("--from medium")), 0);
+
+    let on = |disk| format!("log retime emu:{disk} --node 1 --dry-run {NEW}");
+    operator.assert_refuses(
+        &on("disk?nexus=n2"),
+        1,
+        "node 1 holds the disk from another",
+    );
+    assert_eq!(operator.code(&on("disk?nexus=n1")), 0);
+    operator.assert_refuses(&on("typo?nexus=n1"), 105, "next: use the name that");
+    assert!(!world.file("typo").exists());
 }
 
 /// The image is a disk on which the example `leader` of 0.1.5 was killed after 103 commits, with

@@ -6,7 +6,7 @@ use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
 use qlog::Cluster;
 use quorum_arbiter::log::{ExpectedCluster, LogError};
-use quorum_protocol::arbitration::Config;
+use quorum_protocol::arbitration::{Config, Mode};
 use quorum_protocol::times::internal::{Choice, describe_label, from_label};
 use std::path::Path;
 
@@ -70,12 +70,26 @@ impl Contender<'_> {
             describe_label(&label.times, *mode),
             describe_label(&times.to_bytes(), *mode)
         );
-        let logs = from_label(&label.times).and_then(|times| Choice::of(&times, *mode));
-        let logs = logs.map_or_else(|| "the log's mode and times".to_owned(), option_for);
+        let choice_in = |mode| Choice::of(&from_label(&label.times)?, mode);
+        let mut modes = Mode::ALL.into_iter();
+        if choice_in(*mode).is_none()
+            && let Some((other, choice)) = modes.find_map(|it| Some((it, choice_in(it)?)))
+        {
+            let next = format!(
+                "use --mode {} {}, or create a new log for --mode {}; a log's mode cannot be changed",
+                other.name(),
+                option_for(choice),
+                mode.name()
+            );
+            return Some(Failure::new(Exit::Foreign, message, next));
+        }
+        let logs =
+            choice_in(*mode).map_or_else(|| "the log's mode and times".to_owned(), option_for);
         let own = Choice::of(times, *mode).map_or_else(String::new, option_for);
         let next = format!(
             "use {logs}; or stop all contenders and change the log: qctl log retime {command} \
-             {own} --node {}",
+             {own} --mode {} --node {}",
+            mode.name(),
             self.config.node.0
         );
         Some(Failure::new(Exit::Foreign, message, next))

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 /// Searches the disk and its partitions for known formats.
-pub(super) fn read(session: &mut Session) -> Contents {
+pub(crate) fn read(session: &mut Session) -> Contents {
     let timeout = session.timeout();
     Contents::of_disk(&mut session.disk, timeout)
 }
@@ -22,7 +22,7 @@ pub(super) fn lockout_warning(session: &mut Session) -> Option<String> {
 
 /// The formats whose signatures are on a disk. An empty list does not mean that it is blank.
 #[derive(Serialize, JsonSchema)]
-pub(super) struct ContentSummary {
+pub(crate) struct ContentSummary {
     found: Vec<FoundContent>,
     /// Why the list may be incomplete.
     unreadable: Option<String>,

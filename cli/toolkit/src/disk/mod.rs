@@ -20,7 +20,7 @@ pub(crate) mod capacity;
 pub mod change;
 pub(crate) mod check;
 pub mod condition;
-mod contents;
+pub(crate) mod contents;
 pub(crate) mod diff;
 pub mod exclusion;
 pub(crate) mod freeing;

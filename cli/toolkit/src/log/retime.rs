@@ -29,7 +29,8 @@ refused from then on.
 For the disk of a cluster, use `qctl cluster set profile=NAME`.
 
 Exit codes: 24 a contender is still running, 105 no log found, 107 --yes is
-missing, 113 the log or a key belongs to something else.
+missing or the disk may be the wrong one, 113 the log, the disk or a key belongs
+to something else.
 
 Examples:
   qctl log retime /dev/mapper/quorum --profile medium --node 1
@@ -52,13 +53,18 @@ pub(crate) struct Args {
     /// The disk that the contenders reserve, if the log is elsewhere
     #[arg(long, value_name = "DISK")]
     pub(crate) disk: Option<String>,
+    /// Take the disk that --disk names although it shows no key of the contenders, because it was
+    /// freed or they use SCSI-2
+    #[arg(long, requires = "disk")]
+    pub(crate) accept_free_disk: bool,
     /// The old profile or takeover time. Needed only if the command asks for it
     #[arg(long, value_name = "NAME|DURATION", value_parser = parse_choice)]
     pub(crate) from: Option<Choice>,
     /// The contenders' cluster name, for a log that admits any. The log then gets this name
     #[arg(long, value_name = "NAME", value_parser = super::create::parse_cluster_name)]
     pub(crate) cluster: Option<String>,
-    /// The contenders' protocol: pr or scsi2 [default: as for `qctl arbitrate`]
+    /// The contenders' protocol: pr or scsi2 [default: as for `qctl arbitrate`, unless the log's
+    /// last owner has left no key]
     #[arg(long, value_parser = mode_parser())]
     pub(crate) mode: Option<Mode>,
     /// PREEMPT instead of PREEMPT AND ABORT, for targets that hang in the latter

@@ -1,9 +1,11 @@
 //! Carries out `qctl log retime`. [`Retime`] makes the decisions.
 //!
 //! * [`survey`]: reads the log and the disk, and turns the arguments into a goal.
+//! * [`evidence`]: refuses arguments that the log and the disk do not support.
 //! * [`stage`]: runs one arbiter, and claims the log.
 //! * [`report`]: the plan and the result, as text and JSON.
 
+mod evidence;
 pub(crate) mod report;
 mod stage;
 mod survey;
@@ -26,7 +28,13 @@ pub(crate) fn run(args: &Args, context: &mut Context) -> Result<Exit, Failure> {
     let mut retime = Retime::new(goal);
     let stages = retime.preview(&survey);
     let stages = stages.map_err(|why| refusal(why, &subject))?;
-    let mut report = RetimeReport::plan(&subject, retime.goal(), stages);
+    let mut report = RetimeReport::plan(&subject, retime.goal(), &survey, stages);
+    if report.progress == Progress::Planned {
+        evidence::check_node(&subject, retime.goal())?;
+        if let Err(failure) = evidence::check_disk(args, &subject, &survey) {
+            return Err(failure.with_report(report));
+        }
+    }
     if report.progress == Progress::Unchanged || args.consent.dry_run {
         return context.output.report(&report).map(|()| Exit::Done);
     }
@@ -91,7 +99,8 @@ fn refusal(why: Refusal, subject: &Subject) -> Failure {
                 subject.name
             ),
             format!(
-                "if it is a contender's, pass its takeover time with --from; otherwise: {show}"
+                "if it is a contender's, pass its takeover time with --from; otherwise pass --disk \
+                 with the disk that the contenders arbitrate, or see {show}"
             ),
         ),
         Refusal::UnknownTimes => Failure::usage(

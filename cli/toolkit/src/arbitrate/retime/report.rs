@@ -5,16 +5,20 @@ use crate::arbitrate::other_times::option_for;
 use crate::common::clock::ms;
 use crate::common::output::{HEADING_STYLE, HEALTHY_STYLE, Report};
 use crate::common::schema::{ModeName, ProfileName};
+use crate::common::words::key_owner;
 use crate::disk::audit;
+use crate::disk::contents::ContentSummary;
 use crate::disk::plan::fnv1a;
 use crate::disk::session::DiskInfo;
 use crate::disk::superblock::Number;
 use qlog::Epoch;
+use quorum_arbiter::internal::classify::Contents;
 use quorum_protocol::arbitration::Mode;
-use quorum_protocol::arbitration::internal::retime::{Goal, Task};
+use quorum_protocol::arbitration::internal::retime::{Goal, Survey, Task};
 use quorum_protocol::times::Times;
 use quorum_protocol::times::internal::{Choice, describe_label, longest_pause, longest_takeover};
 use schemars::JsonSchema;
+use scsi::reservation::Key;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};
@@ -39,6 +43,10 @@ pub(super) struct RetimeReport {
     pub(super) epoch: Epoch,
     log: String,
     disk: DiskInfo,
+    /// The key that held the disk before the change.
+    holder: Option<Key>,
+    contents: Contents,
+    names_log: bool,
     is_election: bool,
     goal: Goal,
     /// The times that the change replaces, unless the log already has the new ones.
@@ -48,7 +56,12 @@ pub(super) struct RetimeReport {
 }
 
 impl RetimeReport {
-    pub(super) fn plan(subject: &Subject, goal: &Goal, stages: Vec<(Task, Times)>) -> Self {
+    pub(super) fn plan(
+        subject: &Subject,
+        goal: &Goal,
+        survey: &Survey,
+        stages: Vec<(Task, Times)>,
+    ) -> Self {
         let root = &subject.root;
         let basis = format!("{} {} {:?}", root.id, root.epoch, root.cluster);
         let relabelling = stages.iter().find(|(task, _)| *task == Task::Relabel);
@@ -62,6 +75,9 @@ impl RetimeReport {
             epoch: root.epoch,
             log: subject.path.display().to_string(),
             disk: subject.disk.clone(),
+            holder: survey.state.reservation.and_then(|held| held.key),
+            contents: subject.contents.clone(),
+            names_log: root.cluster.name.is_empty(),
             is_election: subject.is_election(),
             goal: goal.clone(),
             old: relabelling.map(|(_, times)| *times),
@@ -77,6 +93,22 @@ impl RetimeReport {
         let event = audit::Event::now(&self.disk, "log retime", "done", json!(before), after);
         self.audit = Some(event.send_to_system_log(Path::new(audit::SYSTEM_LOG)));
         self.progress = Progress::Changed;
+    }
+
+    fn write_disk(&self, page: &mut dyn Write) -> io::Result<()> {
+        let wwid = self.disk.identity.wwid.as_ref();
+        let wwid = wwid.map_or_else(String::new, |wwid| format!(", WWID {wwid}"));
+        writeln!(page, "disk        {}{wwid}", self.disk.name)?;
+        let holder = match (self.holder, self.goal.mode) {
+            (Some(key), _) => key_owner(key).unwrap_or_else(|| key.to_string()),
+            (None, Mode::Persistent) => "none".to_owned(),
+            (None, Mode::Spc2) => "not shown by SCSI-2".to_owned(),
+        };
+        writeln!(page, "holder      {holder}")?;
+        match self.contents.to_string().as_str() {
+            "" => writeln!(page, "content     no known format"),
+            content => writeln!(page, "content     {content}"),
+        }
     }
 
     fn write_times(&self, page: &mut dyn Write, heading: &str, times: &Times) -> io::Result<()> {
@@ -123,8 +155,14 @@ pub(crate) struct Document<'a> {
     progress: Progress,
     log: &'a str,
     disk: &'a str,
+    /// The key that held the disk before the change. It is null for a free disk and under SCSI-2.
+    holder: Option<String>,
+    /// What the disk contains.
+    content: ContentSummary,
     /// The name in the log. That of an election begins with `election:`.
     cluster: &'a str,
+    /// Whether the log admitted any cluster, and gets its name from this change.
+    names_log: bool,
     #[schemars(with = "ModeName")]
     mode: &'static str,
     /// The number under which the command holds the disk.
@@ -204,7 +242,10 @@ impl Report for RetimeReport {
             progress: self.progress,
             log: &self.log,
             disk: &self.disk.name,
+            holder: self.holder.map(|key| key.to_string()),
+            content: (&self.contents).into(),
             cluster: &self.goal.name,
+            names_log: self.names_log,
             mode: mode.name(),
             node: self.goal.node.0,
             old: self.old.map(|times| TimesDocument::of(&times, mode)),
@@ -230,14 +271,25 @@ impl Report for RetimeReport {
             page,
             "{style}{heading:11}{style:#} {log}: the log of {name:?}, at epoch {epoch}"
         )?;
+        if self.names_log {
+            writeln!(
+                page,
+                "new name    {name:?}: the log no longer admits any other cluster"
+            )?;
+        }
         if let Some(old) = &self.old {
             self.write_times(page, "old times", old)?;
         }
         self.write_times(page, "new times", times)?;
+        if self.progress != Progress::Unchanged {
+            writeln!(
+                page,
+                "also check  the timeouts of systemd or Pacemaker, which may depend on these times"
+            )?;
+        }
         if self.progress == Progress::Planned {
-            if let Some(wwid) = &self.disk.identity.wwid {
-                writeln!(page, "disk        WWID {wwid}")?;
-            }
+            self.write_disk(page)?;
+            writeln!(page, "mode        {}", self.goal.mode.name())?;
             writeln!(page, "node        {}", node.0)?;
             for (number, (task, times)) in (1..).zip(&self.stages) {
                 let text = describe_stage(*task, times, &self.goal);

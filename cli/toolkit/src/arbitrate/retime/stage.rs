@@ -25,6 +25,7 @@ use quorum_protocol::arbitration::{Config, Mode, Policy, Refused, Stopped};
 use scsi::disk::Options;
 use scsi::reservation::Verb;
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
@@ -213,6 +214,14 @@ impl Contender {
 }
 
 fn log_failure(subject: &Subject, error: &LogError) -> Failure {
+    if matches!(error, LogError::Storage(why) if why.kind() == io::ErrorKind::WouldBlock) {
+        let log = subject.path.display();
+        return Failure::new(
+            Exit::Conflict,
+            format!("a contender still has the log {log} open, although it has lost the disk"),
+            "end that process, which may be paused, and run the same command again",
+        );
+    }
     let mut failure =
         unusable_log_error(&subject.location, &subject.disk.name, &subject.name, error);
     failure.next += "; then run the same command again";

@@ -1,16 +1,19 @@
 //! Reads a log and its disk, refuses those that are not a contender's, and resolves the arguments.
 
+use super::evidence;
 use crate::arbitrate::quorum_log::LogLocation;
 use crate::arbitrate::setup::{self, ModeArg};
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
 use crate::disk::session::{DiskInfo, Session};
+use crate::disk::{contents, opening};
 use crate::log::create::DEFAULT_CLUSTER_NAME;
 use crate::log::retime::Args;
 use crate::log::{failure, location, unit};
 use qlog::{Cluster, Epoch, Root};
-use quorum_arbiter::internal::setup::{OPEN_TIMEOUT, unique_name};
+use quorum_arbiter::internal::classify::Contents;
+use quorum_arbiter::internal::setup::{OPEN_TIMEOUT, SetupError, unique_name};
 use quorum_protocol::arbitration::internal::retime::{Goal, Guards, Survey};
 use quorum_protocol::arbitration::{KeyParts, Mode, NodeNumber};
 use quorum_protocol::times::internal::{Choice, describe_label, from_label};
@@ -36,6 +39,9 @@ pub(super) struct Subject {
     pub(super) root: Root,
     /// The name behind the contenders' keys.
     pub(super) name: String,
+    pub(super) contents: Contents,
+    /// The node that holds the disk, if that is on another host.
+    pub(super) remote_holder: Option<NodeNumber>,
 }
 
 impl Subject {
@@ -46,14 +52,21 @@ impl Subject {
         let mut session = open_disk(disk, context)?;
         args.consent.check_wwid_prefix(&session)?;
         (setup::guards(None).check(&session.disk)).map_err(setup::refusal)?;
-        let subject = Self {
+        let contents = contents::read(&mut session);
+        if let Some(content) = contents.shared().filter(|_| !args.accept_shared_content) {
+            return Err(setup::refusal(SetupError::SharedContent(content)));
+        }
+        let mut subject = Self {
             path: args.path.clone(),
             location,
             disk: session.disk_info(),
             unique_name: unique_name(&session.disk),
             name: choose_name(args, &root.cluster)?,
             root,
+            contents,
+            remote_holder: None,
         };
+        evidence::check_mode(args, &subject)?;
         let mode = match args.mode {
             Some(mode) => mode,
             None if subject.is_election() => Mode::Persistent,
@@ -61,6 +74,7 @@ impl Subject {
         };
         let logs_times = subject.check_times(mode)?;
         let survey = survey(&subject.root, &mut session.disk, mode)?;
+        subject.remote_holder = evidence::remote_holder(&session.disk, &survey.state);
         let given = args.from.map(|choice| resolve(choice, mode)).transpose()?;
         let goal = Goal {
             name: subject.name.clone(),
@@ -71,6 +85,10 @@ impl Subject {
             old_times: logs_times.filter(|_| survey.label.is_none()).or(given),
             guards: Guards::ALL_ON,
         };
+        evidence::check_name(args, &subject, &goal, &survey)?;
+        if let Some(given) = &given {
+            evidence::check_old_times(given, logs_times, &goal, &survey)?;
+        }
         Ok((subject, goal, survey))
     }
 
@@ -156,6 +174,7 @@ pub(super) fn times_in(label: &Cluster) -> Option<Times> {
 
 /// Reads the newest superblock, and the nodes of the recent terms.
 fn read_log(path: &Path, context: &Context) -> Result<(Root, Vec<u32>), Failure> {
+    require_existing(&path.display().to_string())?;
     let (place, storage) = location::open(path, context)?;
     let unreadable = |error| failure::from_open(path, &error);
     let root = qlog::peek(&storage).map_err(unreadable)?;
@@ -203,7 +222,16 @@ fn locate(args: &Args) -> Result<(String, LogLocation), Failure> {
 }
 
 fn open_disk(name: String, context: &Context) -> Result<Session, Failure> {
-    Session::open_existing(&Session::disk_arg(name, OPEN_TIMEOUT), context)
+    require_existing(&name)?;
+    Session::open(&Session::disk_arg(name, OPEN_TIMEOUT), context)
+}
+
+/// Refuses a missing emulated disk, without the usual advice to create it.
+fn require_existing(name: &str) -> Result<(), Failure> {
+    opening::reject_missing_disk(name).map_err(|missing| {
+        let next = "use the name that the contenders use, from the same directory";
+        Failure::new(missing.exit, format!("{name} does not exist"), next)
+    })
 }
 
 fn choose_name(args: &Args, label: &Cluster) -> Result<String, Failure> {
