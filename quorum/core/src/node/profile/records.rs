@@ -64,7 +64,7 @@ impl Node {
             return;
         } else if is_over {
             change.write_end(&mut edit);
-            // Fencing waits count from the end of a lease, which the table may have booked too early.
+            // Fencing waits count from the end of a lease, which may have been booked too early.
             self.membership.assume_leases_until(now.at);
             format!("the cluster has changed to the profile {name}")
         } else if cluster.next_profile_change < Some(change) && logs_beginning {

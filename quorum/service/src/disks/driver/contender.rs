@@ -503,7 +503,7 @@ impl Worker {
         let (name, id) = &seat.cluster;
         let mut config = Config::new(seat.mode, name, seat.node, seat.times);
         let tag = ClusterTag::with_id(name, u128::from_be_bytes(id.0), &self.founding);
-        // The cluster's own rules keep nodes with different times safe, so the tag forgets its times.
+        // The cluster's own rules keep mixed times safe, so the tag must not check them.
         config.cluster = ClusterTag::from_bits(tag.bits());
         config.policy.wait = true;
         Settings {
