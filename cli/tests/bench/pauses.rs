@@ -66,6 +66,37 @@ fn the_results_are_kept_if_the_disk_does_not_return() {
 }
 
 #[test]
+fn the_pause_limit_ends_a_command_that_is_still_waiting() {
+    let disk = Disk::serve_with_qctl(&["--fault=at 9 READ: delay 8s"]);
+    let mut bench = RunningProcess::spawn(disk.bench("disk DISK --runs 9 --pause-limit 2s"));
+    assert_eq!(bench.wait_for_exit().0, Some(35));
+    assert_eq!(longest_pause(outcome_of(&bench)).1["ended"], false);
+}
+
+#[test]
+fn a_run_that_only_reads_needs_no_clean_up_after_an_interrupt() {
+    let disk = Disk::serve_with_qctl(&[]);
+    let mut bench = RunningProcess::spawn(disk.bench("disk DISK --duration 1h"));
+    bench.until("began");
+    bench.signal(Signal::SIGINT);
+    assert_eq!(bench.wait_for_exit().0, Some(130));
+    let last = bench.seen.last().unwrap().to_string();
+    assert!(last.contains("the disk was not changed"), "{last}");
+}
+
+#[test]
+fn no_profile_is_judged_by_inquiry_alone() {
+    let disk = Disk::serve_with_qctl(&[]);
+    let mut bench = disk.bench("disk emu:q --runs 3");
+    for command in ["TUR", "PR-IN", "READ"] {
+        bench.arg(format!("--fault={command}: sense 05/20/00"));
+    }
+    let outcome = result_of(&mut bench, 0);
+    assert_eq!(series(&outcome, "INQUIRY")["summary"]["n"], 3);
+    assert_eq!(outcome["timeline"].get("survival"), Some(&Value::Null));
+}
+
+#[test]
 fn writing_needs_consent_and_a_blank_unused_disk() {
     let disk = Disk::serve_with_qctl(&[]);
     let write = |options: &str| disk.bench(&format!("disk DISK --runs 3 --write {options}"));

@@ -70,11 +70,14 @@ impl TestDisk {
         context: &mut Context,
     ) -> Result<Option<Self>, Failure> {
         let options = args.contender_options(args.log.as_deref())?;
-        let mut site = match other {
-            None => Self::open(&args.disks, usize::from(args.contenders), context)?,
-            Some(other) => Self::open_on_both_hosts(&args.disks, other, &options, &context.global)?,
+        let (mut site, mut session) = match other {
+            None => Self::open_with_session(&args.disks, usize::from(args.contenders), context)?,
+            Some(other) => {
+                let site = Self::open_on_both_hosts(&args.disks, other, &options, &context.global)?;
+                let session = site.open_session(context)?;
+                (site, session)
+            }
         };
-        let mut session = site.open_session(context)?;
         if !site.is_temporary() {
             let (profile, is_dry_run) = (args.profile.0, args.consent.dry_run);
             speed::check(&mut session, profile, args.mode()?, is_dry_run, context)?;
@@ -133,11 +136,20 @@ impl TestDisk {
         node: u8,
         global: &Global,
     ) -> Result<Self, Failure> {
-        Self::open_names(vec![name.to_owned(); 2], None, node, global)
+        Self::open_names(vec![name.to_owned(); 2], None, node, global).map(|(site, _)| site)
     }
 
     /// Opens a disk for `count` contenders, each with its own nexus.
     pub fn open(disks: &[String], count: usize, context: &mut Context) -> Result<Self, Failure> {
+        Self::open_with_session(disks, count, context).map(|(site, _)| site)
+    }
+
+    /// Also returns the session that identified the disk, because a slow disk takes long to open.
+    fn open_with_session(
+        disks: &[String],
+        count: usize,
+        context: &Context,
+    ) -> Result<(Self, Session), Failure> {
         let served = disks.is_empty().then(serve_new_disk).transpose()?;
         let names = match (&served, disks) {
             (Some((target, _)), _) => vec![target.url().to_owned(); count],
@@ -161,7 +173,7 @@ impl TestDisk {
         served: Option<(ServedTarget, TempDir)>,
         inspector: u8,
         global: &Global,
-    ) -> Result<Self, Failure> {
+    ) -> Result<(Self, Session), Failure> {
         let mut site = Self {
             names,
             global: global.clone(),
@@ -191,7 +203,7 @@ impl TestDisk {
                 .any(|start| session.disk.paths[0].name.starts_with(start)),
             AccessMethod::SgIo | AccessMethod::IocPr | AccessMethod::Nvme => false,
         };
-        Ok(site)
+        Ok((site, session))
     }
 
     /// Returns the disk's display name.

@@ -1,6 +1,7 @@
 //! Measures how long a disk takes for a command, before a profile is used on it.
 
 use crate::common::clock;
+use quorum_arbiter::internal::disk_fit::fastest_profile;
 use quorum_protocol::arbitration::Mode;
 use scsi::disk::Disk;
 use scsi::reservation::{Answer, Verb};
@@ -16,13 +17,38 @@ pub fn measure(disk: &mut Disk, mode: Mode, timeout: Duration) -> Option<Duratio
         Mode::Spc2 => Verb::TestUnitReady,
     };
     disk.paths.iter_mut().find_map(|path| {
-        let time = |_| {
+        median_of(|| {
             let began = clock::since_boot();
             let answer = path.reservations.perform(&verb, timeout).answer;
             matches!(answer, Answer::Done(_)).then(|| clock::since_boot().saturating_sub(began))
-        };
-        let mut samples: Vec<_> = (0..SAMPLES).map(time).collect::<Option<_>>()?;
-        samples.sort();
-        Some(samples[SAMPLES / 2])
+        })
     })
+}
+
+/// Takes samples until the result is settled. Two that no profile allows are enough.
+fn median_of(mut time: impl FnMut() -> Option<Duration>) -> Option<Duration> {
+    let mut samples = vec![time()?, time()?];
+    if samples.iter().any(|took| fastest_profile(*took).is_some()) {
+        while samples.len() < SAMPLES {
+            samples.push(time()?);
+        }
+    }
+    samples.sort();
+    Some(samples[(samples.len() - 1) / 2])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, median_of};
+
+    #[test]
+    fn a_hopeless_disk_needs_two_samples_and_one_stall_does_not_count() {
+        for (samples, median) in [(&[2001, 2000][..], 2000), (&[2000, 1, 2, 3, 4], 3)] {
+            let mut samples = samples.iter().copied().map(Duration::from_millis);
+            assert_eq!(
+                median_of(|| samples.next()),
+                Some(Duration::from_millis(median))
+            );
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! Sends timed commands on one path at a time, and tells a pausing disk from one that refuses.
 
+use super::progress::Silence;
 use crate::common::clock;
 use crate::disk::session::Session;
 use scsi::device::{Completion, Data, DeviceError};
@@ -15,11 +16,11 @@ use std::time::Duration;
 /// The name under which reads of the reservation state are reported.
 pub(super) const STATE_READ: &str = "the state, as a defence round reads it";
 
-/// The shortest delay that counts as a pause. Every profile survives a shorter one.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
+/// The shortest delay that counts as a pause.
+pub(super) const PAUSE_MIN: Duration = Duration::from_millis(100);
 
-/// Number of round trips that a command may take in addition, because a state read needs several.
-const ROUND_TRIPS_MAX: u32 = 3;
+/// Maximum number of round trips in one operation. A state read can need several.
+pub(super) const ROUND_TRIPS_MAX: u32 = 3;
 
 /// Number of commands that find the disk's usual round trip.
 const WARM_UP_COMMANDS: usize = 3;
@@ -64,37 +65,44 @@ impl Lap {
 /// An open disk, of which the first path is in use.
 pub(super) struct Link {
     pub(super) session: Session,
-    pause_threshold: Duration,
+    /// The round trip before the run.
+    pub(super) usual: Duration,
+    /// The time that is left until the run gives up, which caps the timeout.
+    pub(super) patience: Option<Duration>,
+    pub(super) silence: Silence,
     timeout: Duration,
     laps: Vec<Lap>,
 }
 
 impl Link {
     /// Measures the usual round trip, from which the shortest pause follows.
-    pub(super) fn new(mut session: Session) -> Self {
+    pub(super) fn new(mut session: Session, pause_limit: Duration) -> Self {
+        let timeout = session.timeout().min(pause_limit);
         let time = |_| {
             let sent = clock::since_boot();
-            let answer = session.perform(0, &Verb::TestUnitReady).answer;
+            let path = &mut session.disk.paths[0].reservations;
+            let answer = path.perform(&Verb::TestUnitReady, timeout).answer;
             (!is_path_failure(&answer)).then(|| clock::since_boot().saturating_sub(sent))
         };
         let usual = (0..WARM_UP_COMMANDS).map_while(time).min();
-        let pause_threshold = PAUSE_MIN + usual.unwrap_or_default() * ROUND_TRIPS_MAX;
+        let usual = usual.unwrap_or_default();
         // An owner uses all paths, so the wait for a dead one must not look like a long pause.
         let timeout = match session.disk.paths.len() {
             1 => session.timeout(),
-            _ => pause_threshold * 3,
+            _ => (PAUSE_MIN + usual * ROUND_TRIPS_MAX) * 3,
         };
         Self {
             session,
-            pause_threshold,
+            usual,
+            patience: None,
+            silence: Silence::default(),
             timeout,
             laps: Vec::new(),
         }
     }
 
-    /// Returns the time above which a command counts as paused.
-    pub(super) const fn pause_threshold(&self) -> Duration {
-        self.pause_threshold
+    fn timeout(&self) -> Duration {
+        self.timeout.min(self.patience.unwrap_or(Duration::MAX))
     }
 
     pub(super) fn block_bytes(&self) -> usize {
@@ -121,6 +129,7 @@ impl Link {
         mut data: Data<'_>,
     ) -> Result<(), Trouble> {
         self.time(name, |link| {
+            let timeout = link.timeout();
             let Some(device) = &mut link.session.disk.paths[0].device else {
                 return Some(Err(Trouble::Refused("the path cannot send it".to_owned())));
             };
@@ -129,15 +138,16 @@ impl Link {
                 Data::In(buffer) => Data::In(buffer),
                 Data::Out(bytes) => Data::Out(bytes),
             };
-            classify_completion(device.execute(&command.cdb(), data, link.timeout))
+            classify_completion(device.execute(&command.cdb(), data, timeout))
         })
     }
 
     /// Performs a reservation operation.
     pub(super) fn perform(&mut self, name: &'static str, verb: &Verb) -> Result<Reply, Trouble> {
         self.time(name, |link| {
+            let timeout = link.timeout();
             let path = &mut link.session.disk.paths[0];
-            classify_answer(verb, path.reservations.perform(verb, link.timeout).answer)
+            classify_answer(verb, path.reservations.perform(verb, timeout).answer)
         })
     }
 
@@ -155,7 +165,11 @@ impl Link {
         mut send: impl FnMut(&mut Self) -> Option<Result<T, Trouble>>,
     ) -> Result<T, Trouble> {
         let sent = clock::since_boot();
+        self.silence.since().get_or_insert(sent);
         let result = (0..UNIT_ATTENTION_TRIES_MAX).find_map(|_| send(self));
+        if matches!(result, Some(Ok(_) | Err(Trouble::Refused(_)))) {
+            *self.silence.since() = None;
+        }
         self.laps.push(Lap {
             name,
             sent,

@@ -6,16 +6,19 @@
 //! | [`reads`], [`changes`] | the commands of a round |
 //! | [`samples`] | a bounded selection of one command's round trips |
 //! | [`timeline`], [`pauses`], [`intervals`] | the run over time |
-//! | [`survival`] | which profiles would have survived the run |
+//! | [`worst`], [`survival`] | which profiles would have survived the run |
+//! | [`progress`] | notices while a command is blocked |
 
 mod changes;
 mod intervals;
 mod link;
 mod pauses;
+mod progress;
 mod reads;
 mod samples;
 mod survival;
 pub(super) mod timeline;
+mod worst;
 
 use super::conditions::Conditions;
 use super::events::{BenchStarted, Outcome};
@@ -32,7 +35,8 @@ use crate::disk::capacity::fill_in_size;
 use crate::disk::plan::Consent;
 use changes::Changes;
 use link::{Lap, Link, Trouble};
-use reads::Read;
+use progress::Progress;
+use reads::{INQUIRY, Read};
 use samples::Samples;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -114,7 +118,7 @@ impl Args {
                 "individual commands were not measured: this transport cannot send raw commands";
             remarks.push(why.to_owned());
         }
-        let link = Link::new(session);
+        let link = Link::new(session, self.pause_limit);
         let mut conditions = Conditions::now(site.name(), site.way.name(), &site.identity, None);
         context.output.event(&BenchStarted {
             bench: "disk",
@@ -122,7 +126,7 @@ impl Args {
         })?;
         let mut run = Run {
             args: &self,
-            recorder: Recorder::new(clock::since_boot(), link.pause_threshold()),
+            recorder: Recorder::new(clock::since_boot(), link.usual),
             link,
             probe: TimerProbe::start(),
             interrupt,
@@ -130,10 +134,12 @@ impl Args {
             remarks,
             context,
         };
+        let progress = Progress::start(run.link.silence.clone(), run.interrupt.clone());
         let ended = run.send_rounds(changes.as_mut());
         if let Some(changes) = &mut changes {
             changes.clean_up(&mut run.link);
         }
+        drop(progress);
         conditions.record_final_load();
         let outcome = run.into_outcome(conditions);
         if ended.is_err() && !outcome.series.iter().any(Series::is_measurement) {
@@ -209,9 +215,12 @@ impl Run<'_> {
         let mut wait: Option<Lap> = None;
         loop {
             if self.interrupt.is_set() {
-                return Err(self.give_up(wait, interrupted_error()));
+                return Err(self.give_up(wait, self.interrupted_error()));
             }
+            let waited = wait.as_ref().map_or(Duration::ZERO, Lap::took);
+            self.link.patience = Some(self.args.pause_limit.saturating_sub(waited).max(REST));
             let result = attempt(&mut self.link);
+            self.link.patience = None;
             let mut laps = self.link.take_laps();
             let (Some(first), Some(last)) = (laps.first(), laps.last()) else {
                 return Ok(None);
@@ -240,14 +249,25 @@ impl Run<'_> {
 
     /// Records the pause in which the run ends.
     fn give_up(&mut self, wait: Option<Lap>, failure: Failure) -> Failure {
-        self.record(wait.as_slice(), false);
+        if let Some(lap) = wait {
+            self.recorder
+                .record_unanswered(lap, self.probe.take_worst_delay());
+        }
         failure
+    }
+
+    fn interrupted_error(&self) -> Failure {
+        if self.args.write {
+            return interrupted_error();
+        }
+        let next = "for a complete run, repeat the command; the disk was not changed";
+        Failure::new(Exit::Command(130), "interrupted", next)
     }
 
     fn record(&mut self, laps: &[Lap], has_succeeded: bool) {
         let delay = self.probe.take_worst_delay();
         for lap in laps {
-            if let Some(pause) = self.recorder.record(lap, delay) {
+            for pause in self.recorder.record(lap, delay) {
                 let text = format!("the disk paused for {}", pause.describe());
                 self.context.output.message(&text);
             }
@@ -277,8 +297,11 @@ impl Run<'_> {
             self.remarks.push(remark.to_owned());
         }
         let mut series = Vec::from_iter(self.samples.into_iter().map(Samples::into_series));
-        let medians_us = series.iter().filter_map(|one| Some(one.summary()?.p50));
-        let round_trip = Duration::from_secs_f64(medians_us.fold(0.0, f64::max) / 1e6);
+        let relevant = series.iter().filter(|one| one.name != INQUIRY);
+        let medians_us = relevant.filter_map(|one| Some(one.summary()?.p50));
+        let round_trip = medians_us
+            .reduce(f64::max)
+            .map(|us| Duration::from_secs_f64(us / 1e6));
         series.push(Series::timer_delays(&self.probe));
         Outcome {
             bench: "disk".to_owned(),

@@ -4,6 +4,9 @@ use super::link::{Link, STATE_READ, Trouble};
 use scsi::device::Data;
 use scsi::wire::cdb::{Access, BlockRange, Command, PrInAction};
 
+/// The name of the command that even a disk that another host holds accepts.
+pub(super) const INQUIRY: &str = "INQUIRY";
+
 /// Buffer size that fits any response.
 const RESPONSE_BYTES: u16 = 4096;
 
@@ -36,7 +39,7 @@ impl Read {
         };
         let commands = [
             ("TEST UNIT READY", Command::TestUnitReady, 0),
-            ("INQUIRY", inquiry, 96),
+            (INQUIRY, inquiry, 96),
             ("PR IN, READ KEYS", pr_in(PrInAction::ReadKeys), answer),
             (
                 "PR IN, READ RESERVATION",

@@ -1,19 +1,16 @@
 //! Works out which profiles would have kept an owner's command running through a measured run.
 
+use super::worst::CHECK_COMMANDS;
 use crate::bench::report::quantity;
 use crate::common::clock::ms;
-use quorum_arbiter::internal::disk_fit::{Fit, fastest_profile};
+use quorum_arbiter::internal::disk_fit::{Fit, round_trip_limit};
 use quorum_protocol::arbitration::Mode;
-use quorum_protocol::times::Times;
 use quorum_protocol::times::internal::Profile;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Number of commands in the reservation checks before and after a pause, with one other host.
-const COMMANDS_AROUND_A_PAUSE: u32 = 8;
-
-/// How the disk's usual round trip suits a profile.
+/// How the disk's round trip suits a profile.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 enum Speed {
@@ -27,6 +24,12 @@ enum Speed {
 pub(in crate::bench) struct ProfileResult {
     pub(in crate::bench) profile: String,
     speed: Speed,
+    /// The round trip that the profile expects.
+    round_trip_expected_ms: f64,
+    /// The round trip above which the disk is too slow for the profile.
+    round_trip_allowed_ms: f64,
+    /// The time that the profile allows for the commands of one reservation check.
+    check_allowed_ms: f64,
     /// The longest pause that the profile survives on this disk without `--freeze-for`.
     pause_allowed_ms: f64,
     /// Whether the profile would have survived the run without `--freeze-for`.
@@ -36,22 +39,36 @@ pub(in crate::bench) struct ProfileResult {
 /// The settings that would have survived a run.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, JsonSchema)]
 pub(in crate::bench) struct Survival {
-    /// The median round trip of the slowest command.
+    /// The time of a command while the disk was at its slowest, without the pauses.
     round_trip_ms: f64,
+    /// The longest pause or command.
+    longest_wait_ms: f64,
+    /// The longest time for as many consecutive commands as a reservation check needs.
+    longest_check_ms: f64,
     /// All profiles, from slow to fast.
     pub(in crate::bench) profiles: Vec<ProfileResult>,
     /// The fastest profile that would have survived without `--freeze-for`, if any.
     profile: Option<String>,
-    /// The `--freeze-for` that covers the longest pause by half as much again. Null if no profile
+    /// The `--freeze-for` that covers the longest check by half as much again. Null if no profile
     /// for which the disk is fast enough needs one.
     freeze_for_s: Option<u64>,
 }
 
 impl Survival {
-    pub(super) fn of(round_trip: Duration, longest_pause: Duration) -> Self {
+    /// Judges each profile by the slowest reservation check that an owner could have met.
+    pub(super) fn of(
+        round_trip: Duration,
+        longest_wait: Duration,
+        longest_check: Duration,
+    ) -> Self {
+        let other_commands = round_trip * (CHECK_COMMANDS - 1);
+        let needed = longest_check.max(longest_wait + other_commands);
         let profiles = Profile::ALL.map(|profile| {
             let times = profile.times(Mode::Persistent);
-            let allowed = pause_allowed(&times, round_trip);
+            // In the worst case, the delay begins just before a check that is already late.
+            let allowed = times
+                .self_stop
+                .saturating_sub(times.defend_interval + times.lateness);
             let speed = match Fit::of(&times, round_trip) {
                 Fit::Good => Speed::Good,
                 Fit::Marginal => Speed::Marginal,
@@ -60,18 +77,23 @@ impl Survival {
             ProfileResult {
                 profile: profile.name().to_owned(),
                 speed,
-                pause_allowed_ms: ms(allowed),
-                survived: speed != Speed::TooSlow && longest_pause <= allowed,
+                round_trip_expected_ms: ms(times.round_trip),
+                round_trip_allowed_ms: ms(round_trip_limit(&times)),
+                check_allowed_ms: ms(allowed),
+                pause_allowed_ms: ms(allowed.saturating_sub(other_commands)),
+                survived: speed != Speed::TooSlow && needed <= allowed,
             }
         });
-        let needs_freeze = fastest_profile(round_trip).is_some_and(|one| {
-            longest_pause > pause_allowed(&one.times(Mode::Persistent), round_trip)
-        });
+        let needs_freeze = profiles
+            .iter()
+            .any(|one| one.speed != Speed::TooSlow && !one.survived);
         let fastest = profiles.iter().rfind(|one| one.survived);
         Self {
             round_trip_ms: ms(round_trip),
+            longest_wait_ms: ms(longest_wait),
+            longest_check_ms: ms(longest_check),
             profile: fastest.map(|one| one.profile.clone()),
-            freeze_for_s: needs_freeze.then(|| (longest_pause * 3 / 2).as_secs() + 1),
+            freeze_for_s: needs_freeze.then(|| (needed * 3 / 2).as_secs() + 1),
             profiles: profiles.into(),
         }
     }
@@ -96,24 +118,29 @@ impl Survival {
         let round_trip = quantity(self.round_trip_ms, "ms");
         let allowed = quantity(one.pause_allowed_ms, "ms");
         let text = match self.freeze_for_s.filter(|_| !one.survived) {
-            Some(seconds) => format!("needs --freeze-for {seconds}s for a pause above {allowed}"),
+            Some(seconds) if self.longest_wait_ms > one.pause_allowed_ms => {
+                format!("needs --freeze-for {seconds}s for a pause above {allowed}")
+            }
+            Some(seconds) => format!(
+                "needs --freeze-for {seconds}s, because {CHECK_COMMANDS} commands in a row took {} \
+                 and it allows {}",
+                quantity(self.longest_check_ms, "ms"),
+                quantity(one.check_allowed_ms, "ms")
+            ),
             None => format!("survives, and allows a pause of {allowed}"),
         };
         match one.speed {
             Speed::Good => text,
-            Speed::Marginal => {
-                format!("{text}; warning: it expects less than {round_trip} a command")
-            }
-            Speed::TooSlow => format!("the disk is too slow, with {round_trip} a command"),
+            Speed::Marginal => format!(
+                "{text}; warning: it expects {} ms a command, not {round_trip}",
+                one.round_trip_expected_ms
+            ),
+            Speed::TooSlow => format!(
+                "the disk is too slow: it allows {} ms a command, not {round_trip}",
+                one.round_trip_allowed_ms.floor()
+            ),
         }
     }
-}
-
-/// Returns the longest pause after which an owner still proves its ownership in time. In the worst
-/// case, the pause begins just before a reservation check.
-fn pause_allowed(times: &Times, round_trip: Duration) -> Duration {
-    let lost = times.defend_interval + times.lateness + round_trip * COMMANDS_AROUND_A_PAUSE;
-    times.self_stop.saturating_sub(lost)
 }
 
 #[cfg(test)]
@@ -132,7 +159,7 @@ mod tests {
             (2000, 15_000, None, None),
         ] {
             let [round_trip, pause] = [round_trip_ms, pause_ms].map(Duration::from_millis);
-            let found = Survival::of(round_trip, pause);
+            let found = Survival::of(round_trip, pause, pause);
             assert_eq!(
                 (found.profile.as_deref(), found.freeze_for_s),
                 (profile, freeze_for_s),

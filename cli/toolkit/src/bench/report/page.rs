@@ -153,16 +153,23 @@ fn write_timeline(html: &mut String, timeline: &Timeline) -> Result<(), String> 
             format_args!("<li>{}</li>\n", escape(&pause.describe())),
         );
     }
-    let survival = &timeline.survival;
+    for stretch in &timeline.slow_stretches {
+        append_html(
+            html,
+            format_args!("<li>Slow: {}</li>\n", escape(&stretch.describe())),
+        );
+    }
     append_html(
         html,
         format_args!(
             "</ol>\n<h2>What would have survived</h2>\n<p>Result: {}.</p>\n<dl>\n",
-            escape(&survival.describe())
+            escape(&timeline.describe_survival())
         ),
     );
-    for one in &survival.profiles {
-        write_definition(html, &escape(&one.profile), &survival.describe_profile(one));
+    if let Some(survival) = &timeline.survival {
+        for one in &survival.profiles {
+            write_definition(html, &escape(&one.profile), &survival.describe_profile(one));
+        }
     }
     html.push_str("</dl>\n");
     Ok(())

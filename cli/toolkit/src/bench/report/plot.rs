@@ -176,15 +176,25 @@ pub(super) fn draw_timeline(timeline: &Timeline) -> Result<Option<String>, Strin
         chart
             .draw_series(pauses)
             .map_err(|error| error.to_string())?;
-        for (line, colour) in COLOURS.iter().enumerate().take(2) {
+        // The mean comes last and is thinner, so that both lines show where they coincide.
+        for (line, width) in [(1, 4), (0, 2)] {
+            let style = COLOURS[line].stroke_width(width);
             let line = points.iter().map(|(at, values)| (*at, values[line]));
+            let line = held_until_next(&Vec::from_iter(line), end);
             chart
-                .draw_series(LineSeries::new(line, colour.stroke_width(2)))
+                .draw_series(LineSeries::new(line, style))
                 .map_err(|error| error.to_string())?;
         }
         area.present().map_err(|error| error.to_string())?;
     }
     Ok(Some(svg))
+}
+
+/// Turns points into steps. A sloping line across a pause would suggest a gradual recovery.
+fn held_until_next(points: &[(f64, f64)], end: f64) -> Vec<(f64, f64)> {
+    let ends = points.iter().skip(1).map(|(at, _)| *at).chain([end]);
+    let steps = points.iter().zip(ends);
+    Vec::from_iter(steps.flat_map(|(&(from, value), to)| [(from, value), (to, value)]))
 }
 
 /// Draws the cumulative distribution of a series, unless it has fewer than two distinct values.
@@ -252,4 +262,16 @@ fn step_curve_points(values: &[f64]) -> Vec<(f64, f64)> {
         points.push((step[step.len() - 1], share(rank)));
     }
     points
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_latency_is_drawn_level_across_its_pause() {
+        let steps = super::held_until_next(&[(1.0, 6000.0), (7.0, 2.0)], 8.0);
+        assert_eq!(
+            steps,
+            [(1.0, 6000.0), (7.0, 6000.0), (7.0, 2.0), (8.0, 2.0)]
+        );
+    }
 }

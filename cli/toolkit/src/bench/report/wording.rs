@@ -86,7 +86,8 @@ impl<'a> Headline<'a> {
                 .count(),
         );
         let paused = outcome.timeline.as_ref();
-        let paused = paused.filter(|timeline| !timeline.pauses.is_empty());
+        let paused = paused
+            .filter(|timeline| !timeline.pauses.is_empty() || !timeline.slow_stretches.is_empty());
         let verdict = match longest {
             _ if failed > 0 => format!("Failed: {failed} of {checks} safety checks did not hold"),
             None => format!("Incomplete: no {subject} was measured"),
