@@ -79,18 +79,16 @@ fn a_run_that_only_reads_needs_no_clean_up_after_an_interrupt() {
     let mut bench = RunningProcess::spawn(disk.bench("disk DISK --duration 1h"));
     bench.until("began");
     bench.signal(Signal::SIGINT);
-    assert_eq!(bench.wait_for_exit().0, Some(130));
-    let last = bench.seen.last().unwrap().to_string();
-    assert!(last.contains("the disk was not changed"), "{last}");
+    let (code, printed) = bench.wait_for_exit();
+    assert_eq!(code, Some(130));
+    assert!(printed.contains("the disk was not changed"), "{printed}");
 }
 
 #[test]
 fn no_profile_is_judged_by_inquiry_alone() {
     let disk = Disk::serve_with_qctl(&[]);
-    let mut bench = disk.bench("disk emu:q --runs 3");
-    for command in ["TUR", "PR-IN", "READ"] {
-        bench.arg(format!("--fault={command}: sense 05/20/00"));
-    }
+    let mut bench = disk.bench("disk emu:q --runs 3 --fault");
+    bench.arg("TUR: sense 05/20/00; PR-IN: sense 05/20/00; READ: sense 05/20/00");
     let outcome = result_of(&mut bench, 0);
     assert_eq!(series(&outcome, "INQUIRY")["summary"]["n"], 3);
     assert_eq!(outcome["timeline"].get("survival"), Some(&Value::Null));
