@@ -20,7 +20,7 @@ use quorum::service::node::{DiskNames, Seat, Status};
 use quorum::service::requests::{Invitation, Invite, InviteWitness, Reseat, SetConfig, Terms};
 use quorum_core::arbitration::Mode;
 use quorum_core::internal::Kind;
-use quorum_service::membership::founding::internal::profile_of;
+use quorum_service::membership::founding::internal::profile_in_force;
 use schemars::JsonSchema;
 use scsi::disk::Options;
 use serde::Serialize;
@@ -314,7 +314,7 @@ impl Join {
         let given = self.disk().map(|disk| absolute_name(disk));
         let seat = node.seat(admission, given.or(named).or(known));
         if !self.no_disk && kept.is_none() {
-            require_exclusion(context, &seat, &wwid)?;
+            require_exclusion(context, &places.state, &seat, &wwid)?;
         }
         let reseat = Reseat {
             seat: seat.clone(),
@@ -342,8 +342,14 @@ impl Join {
 
 /// Checks that the owner's SCSI-2 reservation refuses this machine. Only the admission names the
 /// disk, so a refusal leaves a node to evict.
-fn require_exclusion(context: &Context, seat: &Seat, wwid: &str) -> Result<(), Failure> {
-    let (Some(mode @ Mode::Spc2), Some(profile)) = (seat.mode(), profile_of(seat)) else {
+fn require_exclusion(
+    context: &Context,
+    state: &std::path::Path,
+    seat: &Seat,
+    wwid: &str,
+) -> Result<(), Failure> {
+    let profile = profile_in_force(state, seat);
+    let (Some(mode @ Mode::Spc2), Some(profile)) = (seat.mode(), profile) else {
         return Ok(());
     };
     let disk = reject_missing_disk(&seat.disk)

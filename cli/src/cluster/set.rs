@@ -23,6 +23,8 @@ without the others, it waits that much longer before it starts any group.
 profile is the set of times: fast, default, medium or classic. A slower one
 tolerates a slower disk, and fails over later. The change needs every node, but
 no owner. Groups keep running, but for a minute or two none can start or move.
+They freeze if the disk is too slow for the new profile. This setting takes no
+--if or --reason.
 
 Examples:
   qctl cluster set profile=medium  for a disk that needs up to 300 ms

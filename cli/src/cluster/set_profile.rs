@@ -81,9 +81,15 @@ fn wait(context: &mut Context, change: &Change, inspection: &SetProfile) -> Resu
 }
 
 fn summary(plan: &ProfileChange) -> String {
+    let (from, to) = (&plan.from, &plan.to);
+    let direction = if from == to {
+        format!("back to {to}")
+    } else {
+        format!("{from} -> {to}")
+    };
     format!(
-        "profile {} -> {}: groups keep running, but none can start, move or fail over for about {} s",
-        plan.from, plan.to, plan.no_failover_s
+        "profile {direction}: groups keep running, but none can start, move or fail over for about {} s",
+        plan.no_failover_s
     )
 }
 

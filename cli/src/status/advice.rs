@@ -2,6 +2,7 @@
 
 use super::failed_resource_name;
 use super::findings::Findings;
+use super::profile_advice;
 use super::quorum_advice::{self, is_unexpectedly_offline};
 use quorum::service::node::{Condition, Group, Status};
 use quorum::service::requests::{RollState, RollStatus};
@@ -58,8 +59,9 @@ pub(super) fn next_steps(
             "repair a network link of {own}: qctl network list   (for the other nodes, run qctl status on one of them)"
         )];
     }
-    if let Some(change) = findings.first(Kind::ProfileChanging) {
-        return profile_steps(change);
+    let mut conditions = findings.conditions.iter().flatten();
+    if let Some(change) = conditions.find(|one| profile_advice::is_open_change(one)) {
+        return profile_advice::steps(status, change, slow_disk_step(findings));
     }
     if status.owner.is_none() {
         // The steps for a lost disk would mislead.
@@ -72,6 +74,12 @@ pub(super) fn next_steps(
         }
     }
     steps.extend(slow_disk_step(findings));
+    if let Some(late) = findings.first(Kind::ProfileChanging) {
+        let node = &late.subject;
+        steps.push(format!(
+            "wait up to a minute, until {node} can start groups"
+        ));
+    }
     if findings.first(Kind::Behind).is_some() {
         steps.push("try again in a moment, or on another node".to_owned());
     }
@@ -125,29 +133,6 @@ pub(super) fn next_steps(
     steps.extend(certificate_step(findings));
     if steps.is_empty() {
         steps.push("qctl why   (shows the cause)".to_owned());
-    }
-    steps
-}
-
-/// Returns what finishes or undoes a change of the profile, which everything else waits for.
-fn profile_steps(change: &Condition) -> Vec<String> {
-    let text = |key| change.details.get(key).and_then(|one| one.as_str());
-    let unreachable = change.details.get("unreachable");
-    let unreachable = unreachable.and_then(|one| one.get(0)?.as_str());
-    if let Some(node) = unreachable {
-        return vec![format!(
-            "start {node}, and the change continues. If {node} is gone: qctl node evict {node}"
-        )];
-    }
-    let (from, to) = (
-        text("from").unwrap_or_default(),
-        text("to").unwrap_or_default(),
-    );
-    let mut steps = vec![format!(
-        "qctl cluster set profile={to}   (waits for the end of the change)"
-    )];
-    if from != to {
-        steps.push(format!("qctl cluster set profile={from}   (undoes it)"));
     }
     steps
 }
@@ -298,6 +283,36 @@ mod tests {
             "status": "true", "severity": "degraded", "since": "", "text": text }]);
         let steps = steps_for(reply);
         assert!(steps[0].starts_with("repair a network link"), "{steps:?}");
+    }
+
+    /// Returns the advice for a change from `default` to `medium` that waits for an owner.
+    fn steps_for_ownerless_change(state_of_b: &str, unreachable: &[&str]) -> String {
+        let nodes = [node("a", "online", false), node("b", state_of_b, false)];
+        let mut reply = json!(status(None, &["?"], &nodes, &[]));
+        reply["conditions"] = json!([{ "kind": "profile-changing", "subject_type": "cluster",
+            "subject": "", "status": "true", "severity": "degraded", "since": "", "text": "?",
+            "details": { "from": "default", "to": "medium", "stage": "owner", "nodes": [],
+                "unreachable": unreachable } }]);
+        steps_for(reply).join("\n")
+    }
+
+    #[test]
+    fn change_without_an_owner_names_a_slower_profile_and_no_faster_one() {
+        let steps = steps_for_ownerless_change("online", &[]);
+        assert!(steps.contains("profile=classic"), "{steps}");
+        assert!(steps.contains("qctl disk show"), "{steps}");
+        assert!(!steps.contains("profile=default"), "{steps}");
+    }
+
+    #[test]
+    fn change_without_an_owner_and_a_node_names_only_steps_that_work() {
+        let steps = steps_for_ownerless_change("offline", &["b"]);
+        assert!(steps.contains("start or reconnect b"), "{steps}");
+        assert!(steps.contains("recover --no-disk"), "{steps}");
+        assert!(
+            !steps.contains("evict") && !steps.contains("profile="),
+            "{steps}"
+        );
     }
 
     #[test]

@@ -14,6 +14,7 @@ pub(crate) mod instances;
 mod layout;
 pub(crate) mod nagios;
 pub(crate) mod plan;
+mod profile_advice;
 mod quorum_advice;
 pub(crate) mod quorum_disks;
 pub(crate) mod upgrade_notes;

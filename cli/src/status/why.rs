@@ -351,6 +351,12 @@ impl Report for Reasons {
             writeln!(page)?;
             screen.write_line(page, "", &first.text)?;
         }
+        // So can a change of the profile, which keeps every group from starting or moving.
+        let mut conditions = self.conditions.iter().flatten();
+        if let Some(change) = conditions.find(|one| super::profile_advice::is_open_change(one)) {
+            writeln!(page)?;
+            screen.write_line(page, "", &change.text)?;
+        }
         self.printed.write(screen, page)
     }
 }

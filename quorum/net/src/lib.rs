@@ -12,4 +12,6 @@ pub mod invite;
 pub mod random;
 pub mod runtime;
 pub mod seat;
+#[doc(hidden)]
+pub mod seat_barrier;
 pub mod version;

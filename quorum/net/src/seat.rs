@@ -2,7 +2,7 @@
 //! reaches the quorum disk and which addresses it listens on.
 
 use crate::comms::{Peer, Peers};
-use crate::files;
+use crate::{files, seat_barrier};
 use quorum_arbiter::host::node_files::{SEAT_BYTES_MAX as BYTES_MAX, SEAT_FILE as FILE};
 use quorum_core::arbitration::{Mode, NodeNumber};
 use quorum_core::ids::ClusterId;
@@ -102,7 +102,7 @@ impl Seat {
             Err(error) => return Err(error),
         }
         let bytes = std::fs::read(&path)?;
-        let seat: Self = serde_json::from_slice(&bytes)
+        let seat = seat_barrier::decode(&bytes)
             .map_err(|why| io::Error::other(format!("{}: {why}", path.display())))?;
         if !seat.is_valid() {
             return Err(io::Error::other(format!(
@@ -119,8 +119,7 @@ impl Seat {
     /// When the file cannot be written. The previous seat is then unchanged.
     pub fn write(&self, dir: &Path) -> io::Result<()> {
         create_dirs(dir)?;
-        let text = serde_json::to_vec_pretty(self).map_err(io::Error::other)?;
-        files::replace(&dir.join(FILE), 0o644, &text)
+        seat_barrier::write_seat(dir, self)
     }
 
     /// Returns whether the addresses were changed on this machine and have not been announced yet.

@@ -56,6 +56,12 @@ impl Timings {
     }
 }
 
+/// Returns whether `name` has the form of `log_name_with_id`.
+pub(crate) fn has_cluster_id(name: &str) -> bool {
+    name.rsplit_once(' ')
+        .is_some_and(|(_, id)| id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
+
 /// Describes the timings, or returns `None` if the log has none.
 pub(crate) fn describe(cluster: &Cluster) -> Option<String> {
     if cluster.times.is_empty() {
@@ -68,8 +74,14 @@ pub(crate) fn describe(cluster: &Cluster) -> Option<String> {
         || "derived from a takeover time".to_owned(),
         |(profile, mode)| format!("profile {} in mode {}", profile.name(), mode.name()),
     );
+    // A cluster's log keeps its first times, even after a change of the profile.
+    let (before, after) = if has_cluster_id(&cluster.name) {
+        ("created with ", "; qctl status shows the profile in force")
+    } else {
+        ("", "")
+    };
     Some(format!(
-        "{name}: reservation check every {} ms, challenge wait {} ms, self-stop after {} ms, settle time {} ms",
+        "{before}{name}: reservation check every {} ms, challenge wait {} ms, self-stop after {} ms, settle time {} ms{after}",
         ms(times.defend_interval),
         ms(times.challenge_wait),
         ms(times.self_stop),

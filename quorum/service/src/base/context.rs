@@ -40,6 +40,8 @@ pub(crate) struct Context {
     pub(crate) node_faults: crate::base::node_faults::NodeFaults,
     /// The groups that this node should not get because of its standbys, each with the reason.
     pub(crate) unfit_for_copies: std::collections::BTreeMap<String, String>,
+    /// The same for a node that has taken the cluster's profile late.
+    pub(crate) unfit_for_profile: std::collections::BTreeMap<String, String>,
 
     pub(crate) seat: Seat,
     pub(crate) me: NodeNumber,

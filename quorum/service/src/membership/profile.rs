@@ -4,7 +4,9 @@
 //! The seat keeps the profile with which the cluster was created, because its keys and logs carry
 //! those times as its identity.
 
+use crate::base::conditions::reported::late_profile;
 use crate::base::conditions::{Awaited, ClusterDetails, Condition, ProfileChanging};
+use crate::base::node_faults::{NodeFault, Reporter};
 use crate::base::schedule::{Part, Results, Topics, Wait};
 use crate::base::{Context, clock, event_text};
 use quorum_arbiter::host::now;
@@ -15,14 +17,13 @@ use quorum_core::node::internal::{ProfileChanges, ProfileNote, ProfilePhase};
 use quorum_core::times::internal::Profile;
 use quorum_net::files;
 use quorum_net::seat::{Seat, profile_of};
+use quorum_net::seat_barrier::{NOTE_BYTES_MAX as BYTES_MAX, NOTE_FILE as FILE, write_note};
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// The note's file, in the state directory.
-const FILE: &str = "profile.json";
-const BYTES_MAX: u64 = 4096;
 /// The pause after a failed write.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
@@ -49,7 +50,7 @@ impl StoredNote {
     }
 
     fn write(&self, dir: &Path) -> io::Result<()> {
-        files::replace(&dir.join(FILE), 0o644, &serde_json::to_vec_pretty(self)?)
+        write_note(dir, &serde_json::to_vec_pretty(self)?)
     }
 }
 
@@ -106,6 +107,8 @@ pub(crate) struct ProfileDriver {
     written: Results<io::Result<ProfileNote>>,
     is_writing: bool,
     retry_at: Instant,
+    /// The profile that this node has taken late, while it therefore starts no group.
+    late: Option<Profile>,
 }
 
 impl Part for ProfileDriver {
@@ -113,7 +116,8 @@ impl Part for ProfileDriver {
 
     fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
         // Any message or timer of the node may change its note.
-        wait.on(Topics::INPUT);
+        wait.on(Topics::INPUT | Topics::DATABASE);
+        self.report_lateness(cx, wait);
         if let Some(written) = self.written.take_last(wait) {
             self.on_written(cx, written);
         }
@@ -142,6 +146,31 @@ impl Part for ProfileDriver {
 }
 
 impl ProfileDriver {
+    /// Reports to the other nodes that this one starts no group yet, so that it is no target.
+    fn report_lateness(&mut self, cx: &mut Context, wait: &Wait<'_>) {
+        let progress = cx.node.profile_progress(now());
+        let late = progress.filter(|one| matches!(one.phase, ProfilePhase::OwnLeases(_)));
+        let late = late.map(|one| one.to);
+        if late == self.late && !(late.is_some() && wait.has_changed(Topics::DATABASE)) {
+            return;
+        }
+        self.late = late;
+        let fault = late.map(|profile| late_profile::Fault {
+            profile: profile.name().to_owned(),
+        });
+        let mut unfit = BTreeMap::new();
+        if let Some(fault) = &fault {
+            // The groups that are already here keep their place.
+            let (groups, me) = (cx.node.views().groups.values(), cx.node.name_of(cx.me));
+            let elsewhere = groups.filter(|group| group.node() != me);
+            unfit.extend(elsewhere.map(|group| (group.name.clone(), fault.obstacle())));
+        }
+        cx.changed |= Topics::FITNESS.only_if(unfit != cx.unfit_for_profile);
+        cx.unfit_for_profile = unfit;
+        cx.node_faults
+            .set(Reporter::Profile, fault.map(NodeFault::LateProfile));
+    }
+
     fn on_written(&mut self, cx: &mut Context, written: io::Result<ProfileNote>) {
         self.is_writing = false;
         match written {
@@ -177,7 +206,9 @@ pub(crate) fn changing(node: &Node, now: Instant) -> Option<ProfileChanging> {
         ProfilePhase::OwnLeases(left) => (Awaited::OwnLeases, &[][..], Some(left)),
     };
     let is_unreachable = |one: &NodeNumber| node.peer(*one).is_some_and(|peer| !peer.heard);
-    let unreachable = Vec::from_iter(nodes.iter().copied().filter(is_unreachable));
+    let remaining = node.views().nodes.values().filter(|one| !one.evicted);
+    let all = BTreeSet::from_iter(remaining.map(|one| one.number).chain(nodes.iter().copied()));
+    let unreachable = Vec::from_iter(all.into_iter().filter(is_unreachable));
     Some(ProfileChanging {
         from: node.views().cluster.profile.clone().unwrap_or_default(),
         to: progress.to.name(),
@@ -188,8 +219,13 @@ pub(crate) fn changing(node: &Node, now: Instant) -> Option<ProfileChanging> {
     })
 }
 
+/// Returns the change that restricts the whole cluster, and not only a node that took it late.
+pub(crate) fn open_change(node: &Node, now: Instant) -> Option<ProfileChanging> {
+    changing(node, now).filter(|one| one.stage != Awaited::OwnLeases)
+}
+
 pub(crate) fn condition(node: &Node, now: Instant) -> Option<Condition> {
-    Some(ClusterDetails::ProfileChanging(changing(node, now)?).into_condition())
+    Some(ClusterDetails::ProfileChanging(open_change(node, now)?).into_condition())
 }
 
 #[cfg(test)]

@@ -4,24 +4,26 @@
 //! safe whatever happens afterwards.
 
 use crate::base::client::Ask;
-use crate::base::conditions::Awaited;
 use crate::base::peer_query::{Outcome, PeerQueries, Purpose};
 use crate::base::question::{Question, named_replies};
 use crate::base::{Context, clock};
 use crate::disks::Disks;
 use crate::history::latency::{WorstLatencies, excesses};
-use crate::membership::profile::changing;
+use crate::membership::profile::{changing, open_change};
 use crate::membership::versions::upgrade_blocker;
+use crate::probes::disk_health::DiskSpeed;
 use quorum_api::admin::Problem;
-use quorum_api::documents::Versions;
+use quorum_api::documents::{Changed, Versions};
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{ProfileChange, SetProfile};
 use quorum_arbiter::host::now;
+use quorum_arbiter::internal::disk_fit::{Fit, describe, fastest_profile};
 use quorum_arbiter::internal::exit::Exit;
 use quorum_core::change::{Verb, code};
 use quorum_core::level::Level;
 use quorum_core::node::internal::{ProfileChanges, Reporting, profile_expiry_wait};
 use quorum_core::resource::GroupStage;
+use quorum_core::times::Times;
 use quorum_core::times::internal::Profile;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -29,6 +31,9 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The time allowed for the agreement and the restart of the services.
 const RESTART_ALLOWANCE: Duration = Duration::from_secs(3);
+/// The consequence of times that the disk or the nodes cannot keep.
+const FREEZE_RISK: &str = "if the new times have no owner within 30 s, every group freezes, and \
+                           continues only about a minute after there is one";
 
 /// A node's reply to [`Question::Profile`].
 #[derive(Serialize, Deserialize)]
@@ -36,10 +41,16 @@ pub(crate) struct Readiness {
     /// Why the node cannot take part, and what to do about it.
     obstacle: Option<(String, String)>,
     latencies: WorstLatencies,
+    speed: DiskSpeed,
 }
 
 impl Readiness {
-    pub(crate) fn of(cx: &Context, disks: &Disks, latencies: WorstLatencies) -> Self {
+    pub(crate) fn of(
+        cx: &Context,
+        disks: &Disks,
+        latencies: WorstLatencies,
+        speed: DiskSpeed,
+    ) -> Self {
         let (views, own) = (cx.node.views(), cx.node.reports().get(&cx.me));
         let running = own.iter().flat_map(|own| own.groups.iter());
         let mut running = running.filter(|(_, report)| report.stage == GroupStage::Online);
@@ -67,20 +78,45 @@ impl Readiness {
         Self {
             obstacle,
             latencies,
+            speed,
         }
     }
 }
 
 /// Returns the refusal of a change that no owner would accept before the profile has changed.
 pub(crate) fn refusal(cx: &Context, verb: &Verb) -> Option<Problem> {
-    let change = changing(&cx.node, now()).filter(|one| one.stage != Awaited::OwnLeases)?;
+    let change = open_change(&cx.node, now())?;
     let what = format!(
         "the cluster accepts no other change while its profile changes to {}",
         change.to
     );
-    let next = "qctl status   (shows the progress); then repeat the command";
+    let mut next = "qctl status   (shows how the change ends); then repeat the command".to_owned();
+    if matches!(
+        verb,
+        Verb::StopCluster | Verb::StopGroup { .. } | Verb::StopWithDependents { .. }
+    ) {
+        next += "\nto stop all groups of a node until the change has ended, run there: qctl node \
+                 leave --shutdown";
+    }
     let is_eviction = matches!(verb, Verb::EvictNode { .. });
     (!is_eviction).then(|| Problem::new(Exit::NotReady.code(), what, next))
+}
+
+/// Returns the reply to a start of a cluster that is not stopped, if a change keeps the owner from
+/// giving it. `qctl cluster start` sends that request after it has started a node's service.
+pub(crate) fn needless_start(cx: &Context, verb: &Verb) -> Option<Changed> {
+    let is_needless = matches!(verb, Verb::StartCluster) && !cx.node.views().cluster.stopped;
+    let change = open_change(&cx.node, now()).filter(|_| is_needless)?;
+    Some(Changed {
+        changed: false,
+        position: cx.node.copy().position().to_string(),
+        everywhere: true,
+        result: None,
+        remarks: vec![format!(
+            "no group starts until the profile has changed to {}   (qctl status)",
+            change.to
+        )],
+    })
 }
 
 /// Handles a request. One for the profile that the cluster has or is changing to only reports.
@@ -176,13 +212,14 @@ fn risks(cx: &Context, to: Profile, outcome: Outcome) -> Result<Vec<String>, Pro
     if let Some(node) = replies.unresponsive.first() {
         return Err(unreachable(node));
     }
-    let (views, mut latencies) = (cx.node.views(), Vec::new());
+    let (views, mut latencies, mut speeds) = (cx.node.views(), Vec::new(), Vec::new());
     for (node, reply) in &replies.by_node {
         let reply: Readiness = serde_json::from_slice(reply).map_err(|_| unreachable(node))?;
         if let Some((why, next)) = reply.obstacle {
             return Err(Problem::new(code::REFUSED, format!("{node} {why}"), next));
         }
         latencies.push((node, reply.latencies));
+        speeds.push((reply.speed, node));
     }
     let (times, mut risks) = (to.cluster_times(cx.times.mode), Vec::new());
     let measured = excesses(&cx.times, &times, &latencies);
@@ -191,6 +228,11 @@ fn risks(cx: &Context, to: Profile, outcome: Outcome) -> Result<Vec<String>, Pro
         risks.push(format!(
             "the worst measured latencies do not fit {name}: {measured}"
         ));
+    }
+    let slowest = speeds.into_iter().max();
+    risks.extend(slowest.and_then(|(speed, node)| disk_risk(&times.arbitration, node, speed)));
+    if !risks.is_empty() {
+        risks.push(FREEZE_RISK.to_owned());
     }
     if views.open_roll().is_some() {
         risks.push("the roll stalls until the change has ended".to_owned());
@@ -206,6 +248,27 @@ fn risks(cx: &Context, to: Profile, outcome: Outcome) -> Result<Vec<String>, Pro
     Ok(risks)
 }
 
+/// Returns why the quorum disk may get no owner under `times`.
+fn disk_risk(times: &Times, node: &str, speed: DiskSpeed) -> Option<String> {
+    match speed {
+        DiskSpeed::Unsuspected => None,
+        DiskSpeed::NoResponse => Some(format!(
+            "the quorum disk has not responded to a measurement on {node} yet, so it may be too \
+             slow for every profile"
+        )),
+        DiskSpeed::RoundTrip(took) => (Fit::of(times, took) == Fit::TooSlow).then(|| {
+            let fitting = fastest_profile(took).map_or_else(
+                || "no profile fits".to_owned(),
+                |one| format!("the profile {} fits", one.name()),
+            );
+            format!(
+                "on {node}, the quorum disk {}; {fitting}",
+                describe(times, took)
+            )
+        }),
+    }
+}
+
 fn document(cx: &Context, to: Profile, changed: bool, risks: Vec<String>) -> ProfileChange {
     let times = to.cluster_times(cx.times.mode);
     let pause = RESTART_ALLOWANCE + times.discovery + times.turn() + profile_expiry_wait(&times);
@@ -219,4 +282,20 @@ fn document(cx: &Context, to: Profile, changed: bool, risks: Vec<String>) -> Pro
         risks,
         waits_for: progress.map(|one| one.awaited()),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{DiskSpeed, Duration, Profile, disk_risk};
+    use quorum_core::arbitration::Mode;
+
+    #[test]
+    fn a_disk_that_is_too_slow_for_the_new_profile_or_does_not_respond_is_a_risk() {
+        let risk = |speed| disk_risk(&Profile::Medium.times(Mode::Persistent), "a", speed);
+        let taking = |ms| risk(DiskSpeed::RoundTrip(Duration::from_millis(ms)));
+        assert_eq!((risk(DiskSpeed::Unsuspected), taking(200)), (None, None));
+        assert!(taking(400).unwrap().ends_with("the profile classic fits"));
+        assert!(taking(3000).unwrap().ends_with("no profile fits"));
+        assert!(risk(DiskSpeed::NoResponse).is_some());
+    }
 }

@@ -2,7 +2,7 @@
 
 use super::Service;
 use crate::base::changes::ParsedChange;
-use crate::base::client::{Ask, Verb as Method};
+use crate::base::client::{Ask, Verb as Method, is_validation_only};
 use crate::base::clock;
 use crate::disks::hosting::stopping::stopped_node;
 use crate::membership::{joining, leaving, readdress};
@@ -302,7 +302,11 @@ impl Service {
             Ok(change) => change,
             Err(problem) => return ask.reply.fail(problem),
         };
-        if let Some(problem) = profile::refusal(&self.cx, &verb) {
+        if let Some(unchanged) = profile::needless_start(&self.cx, &verb) {
+            if !is_validation_only(&ask) {
+                return ask.reply.answer(unchanged);
+            }
+        } else if let Some(problem) = profile::refusal(&self.cx, &verb) {
             return ask.reply.fail(problem);
         }
         if let Err(problem) = consent::bind(&self.cx, &mut ask, &verb) {

@@ -325,7 +325,8 @@ impl Service {
             }
             Question::Profile => {
                 let latencies = self.history.latency.worst();
-                let readiness = profile::Readiness::of(&self.cx, &self.disks, latencies);
+                let speed = self.disk_health.speed(&self.cx);
+                let readiness = profile::Readiness::of(&self.cx, &self.disks, latencies, speed);
                 self.queries.reply_now(&mut self.cx, reply_to, &readiness);
             }
             Question::End { by } => self.destroy.on_end(

@@ -278,6 +278,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             probes: probes.clone(),
             node_faults: crate::base::node_faults::NodeFaults::default(),
             unfit_for_copies: BTreeMap::new(),
+            unfit_for_profile: BTreeMap::new(),
             secrets: crate::base::secrets::Holdings::load(places, &cluster.to_string()),
             seat,
             me,

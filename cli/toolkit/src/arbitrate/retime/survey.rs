@@ -7,6 +7,7 @@ use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
 use crate::disk::session::{DiskInfo, Session};
+use crate::disk::times::has_cluster_id;
 use crate::disk::{contents, opening};
 use crate::log::create::DEFAULT_CLUSTER_NAME;
 use crate::log::retime::Args;
@@ -195,12 +196,6 @@ fn read_log(path: &Path, context: &Context) -> Result<(Root, Vec<u32>), Failure>
     let nodes = terms.iter().map(|term| term.claimant.node);
     let nodes = nodes.chain([root.owner.node]).collect();
     Ok((root, nodes))
-}
-
-/// Returns whether `name` has the form of `log_name_with_id`.
-fn has_cluster_id(name: &str) -> bool {
-    name.rsplit_once(' ')
-        .is_some_and(|(_, id)| id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 /// Returns the name of the disk, and where the log is.

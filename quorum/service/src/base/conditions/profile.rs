@@ -8,8 +8,9 @@ pub(crate) struct ProfileChanging {
     pub(crate) from: String,
     pub(crate) to: &'static str,
     pub(crate) stage: Awaited,
-    /// The nodes that the change waits for, and those of them that are unreachable.
+    /// The nodes that the change waits for.
     pub(crate) nodes: Vec<String>,
+    /// All unreachable nodes, because another change would need them.
     pub(crate) unreachable: Vec<String>,
     pub(crate) left_s: Option<u64>,
 }
@@ -43,11 +44,6 @@ impl ProfileChanging {
 
     pub(super) fn text(&self) -> String {
         let (to, awaited) = (self.to, self.awaited());
-        if self.stage == Awaited::OwnLeases {
-            return format!(
-                "this node starts no group yet under the profile {to}; it waits for {awaited}"
-            );
-        }
         format!(
             "nothing fails over while the profile changes to {to}; the change waits for {awaited}"
         )

@@ -34,7 +34,7 @@ impl Topics {
     pub(crate) const HOSTS: Self = Self(1 << 10);
     /// The values of secrets on this node.
     pub(crate) const SECRETS: Self = Self(1 << 11);
-    /// The groups that this node should not get because of its secrets or copies.
+    /// The groups that this node should not get because of its secrets, copies or profile.
     pub(crate) const FITNESS: Self = Self(1 << 12);
     /// The gaps that a part has found.
     pub(crate) const GAPS: Self = Self(1 << 13);

@@ -102,7 +102,8 @@ impl Guests {
     /// Publishes the groups that this node cannot run.
     pub(crate) fn report_unfit(&mut self, cx: &mut Context, groups: BTreeMap<String, String>) {
         self.unfit.clone_from(&groups);
-        let groups = groups.into_iter().chain(cx.secrets.unfit.clone());
+        let groups = cx.unfit_for_profile.clone().into_iter().chain(groups);
+        let groups = groups.chain(cx.secrets.unfit.clone());
         let groups = groups.chain(cx.unfit_for_copies.clone());
         cx.node
             .set_obstacles(clock(), groups.collect(), self.notices.clone());

@@ -1,12 +1,14 @@
 //! Keeps a program from founding or joining a SCSI-2 cluster on a disk that excludes nobody.
 
 use super::{FoundingError, LocalNode, LogOnDisk};
+use crate::membership::profile::profile_in_force;
+use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::internal::exclusion::{
     Exclusion, ReadProbe, is_known_to_ignore_reserve, open_second_nexus, prove_on_unused_disk,
 };
 use quorum_arbiter::internal::setup::OPEN_TIMEOUT;
 use quorum_core::arbitration::Mode;
-use quorum_net::seat::{Seat, profile_of};
+use quorum_net::seat::Seat;
 use scsi::disk::internal::open_promptly;
 use scsi::disk::{Disk, Options};
 
@@ -27,11 +29,13 @@ pub(super) fn require_for_founder(node: &LocalNode, log: &LogOnDisk) -> Result<(
 
 /// Tests that the owner's reservation refuses this machine, if the cluster uses SCSI-2.
 pub(super) fn require_for_joiner(
+    places: &Places,
     node: &LocalNode,
     seat: &Seat,
     wwid: &str,
 ) -> Result<(), FoundingError> {
-    let (Some(mode @ Mode::Spc2), Some(profile)) = (seat.mode(), profile_of(seat)) else {
+    let profile = profile_in_force(&places.state, seat);
+    let (Some(mode @ Mode::Spc2), Some(profile)) = (seat.mode(), profile) else {
         return Ok(());
     };
     require(node, &seat.disk, wwid, |disk| {

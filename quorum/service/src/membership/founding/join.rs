@@ -31,7 +31,7 @@ pub fn join(
     let admission = request_admission(places, token, node, None, within)?;
     let wwid = admission.wwid.clone();
     let seat = node.seat(admission, disk);
-    super::exclusion::require_for_joiner(node, &seat, &wwid)?;
+    super::exclusion::require_for_joiner(places, node, &seat, &wwid)?;
     let written = seat.write(&places.state);
     written.map_err(FoundingError::from_state_io_error(places))?;
     Ok(seat)

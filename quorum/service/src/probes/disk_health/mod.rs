@@ -7,6 +7,8 @@ mod monitor;
 mod speed;
 mod verdict;
 
+pub(crate) use speed::DiskSpeed;
+
 use crate::base::Context;
 use crate::base::conditions::reported::log_damage;
 use crate::base::conditions::reported::quorum_disk::{Fault, Symptom};
@@ -73,6 +75,11 @@ impl Part for DiskHealth {
 }
 
 impl DiskHealth {
+    /// Returns how fast a majority of the voting disks responds to this node.
+    pub(crate) fn speed(&self, cx: &Context) -> DiskSpeed {
+        self.speed.of_majority(cx)
+    }
+
     fn path_faults(&mut self, cx: &Context, disks: &Disks, wait: &mut Wait<'_>) -> Vec<Fault> {
         let mut before = std::mem::take(&mut self.monitors);
         if !cx.node.views().uses_disk(&cx.seat.own_name) || cx.node.has_left() {

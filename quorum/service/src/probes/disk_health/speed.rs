@@ -21,6 +21,7 @@ use scsi::disk::{AccessMethod, Disk, Path, Purpose};
 use scsi::reservation::{Answer, Verb};
 use scsi::wire::cdb::Command;
 use scsi::wire::status::Status;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -44,6 +45,17 @@ const ROUND_TRIPS_TO_WRITE: u32 = 4;
 
 /// Length of the mandatory part of the standard INQUIRY data.
 const INQUIRY_BYTES: u16 = 36;
+
+/// How fast a disk responds to a node. A slower one compares as greater.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum DiskSpeed {
+    /// The node has had no reason to measure it.
+    Unsuspected,
+    RoundTrip(Duration),
+    /// The node has no owner, and no response to its probe.
+    NoResponse,
+}
 
 /// The probes of all voting disks.
 #[derive(Default)]
@@ -81,6 +93,9 @@ impl SpeedProbes {
                 Fit::Marginal => is_failing && *took * ROUND_TRIPS_TO_WRITE > times.command_bound,
                 Fit::TooSlow => true,
             });
+            if self.trouble.is_none() && probe.slow.is_none() {
+                probe.last = None;
+            }
             if has_trouble || probe.slow.is_some() {
                 probe.start_if_due(wait, || (disks.finder(cx), place.clone()));
             }
@@ -93,6 +108,20 @@ impl SpeedProbes {
             self.probes.insert(place.wwid.clone(), probe);
         }
         faults
+    }
+
+    /// Returns the speed of the slowest disk in the fastest majority, which an owner needs.
+    pub(super) fn of_majority(&self, cx: &Context) -> DiskSpeed {
+        let unmeasured = if lacks_owner(cx) {
+            DiskSpeed::NoResponse
+        } else {
+            DiskSpeed::Unsuspected
+        };
+        let speed = |probe: &SpeedProbe| probe.current().map_or(unmeasured, DiskSpeed::RoundTrip);
+        let mut speeds = Vec::from_iter(self.probes.values().map(speed));
+        speeds.sort();
+        let median = speeds.get(speeds.len() / 2);
+        median.copied().unwrap_or(DiskSpeed::Unsuspected)
     }
 
     fn has_lasted(&mut self, has_trouble: bool) -> bool {
@@ -127,14 +156,26 @@ struct SpeedProbe {
     results: Results<Option<Duration>>,
     is_running: bool,
     next_probe: Instant,
+    /// When the last probe began, and how long the last finished one took in all.
+    began: Instant,
+    duration: Duration,
+    /// The round trip of the last probe during the current trouble.
+    last: Option<Duration>,
     /// The round trip of the last probe, if that explains the trouble.
     slow: Option<Duration>,
 }
 
 impl SpeedProbe {
+    /// Returns the last round trip, unless an overdue probe shows that the disk has slowed since.
+    fn current(&self) -> Option<Duration> {
+        let is_overdue = self.is_running && now() > self.began + self.duration * 2 + PROBE_INTERVAL;
+        self.last.filter(|_| !is_overdue)
+    }
+
     fn collect(&mut self, times: &Times, wait: &Wait<'_>) {
         if let Some(took) = self.results.take_last(wait) {
             (self.is_running, self.next_probe) = (false, now() + PROBE_INTERVAL);
+            (self.last, self.duration) = (took, now().saturating_since(self.began));
             // Each new figure is sent to all nodes, so the old one stays unless it is far off.
             let is_close = |old: &Duration| took.is_some_and(|new| new.abs_diff(*old) < *old / 10);
             let rate = |took: Duration| (Fit::of(times, took), better_profile(times, took));
@@ -152,6 +193,7 @@ impl SpeedProbe {
         let ((finder, place), outbox) = (order(), self.results.sender());
         let probe = move || outbox.send(measure(&finder, &place));
         let thread = std::thread::Builder::new().name("disk-speed".into());
+        self.began = now();
         self.is_running = thread.spawn(probe).is_ok();
         self.next_probe = now() + PROBE_INTERVAL;
     }

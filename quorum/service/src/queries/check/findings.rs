@@ -36,6 +36,8 @@ pub(super) struct Comparison<'a> {
     pub(super) online: BTreeSet<String>,
     /// Whether the comparing node is the owner or has a lease from it.
     pub(super) has_owner: bool,
+    /// Whether a change of the profile is open, during which the nodes' profiles may differ.
+    pub(super) is_profile_changing: bool,
     pub(super) programs: BTreeMap<String, BTreeSet<String>>,
     pub(super) versions: Versions,
 }
@@ -200,7 +202,7 @@ impl Comparison<'_> {
         let times = &self.times.arbitration;
         let mut troubles = Vec::new();
         for (node, self_check) in self.self_checks() {
-            if self_check.profile != profile {
+            if self_check.profile != profile && !self.is_profile_changing {
                 let text = format!(
                     "{node} uses the timing profile \"{}\", but the cluster uses \"{profile}\"",
                     self_check.profile
@@ -409,6 +411,7 @@ mod tests {
             replies: answers.into(),
             online: BTreeSet::new(),
             has_owner: true,
+            is_profile_changing: false,
             programs: BTreeMap::new(),
             versions: versions(),
         };
@@ -494,6 +497,7 @@ mod tests {
             replies: [("a".to_owned(), answer)].into(),
             online: BTreeSet::new(),
             has_owner: true,
+            is_profile_changing: false,
             programs: BTreeMap::new(),
             versions: versions(),
         };

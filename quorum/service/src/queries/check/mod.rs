@@ -209,6 +209,7 @@ fn compare_self_checks(
     let (views, versions) = (cx.node.views().clone(), versions.document(cx, hosting));
     let (cluster, seen_by) = (cx.seat.name.clone(), cx.name_of(cx.me));
     let has_owner = cx.facts().has_owner;
+    let is_profile_changing = crate::membership::profile::open_change(&cx.node, now()).is_some();
     let assess = sources.assessment(clock());
     move || {
         let compared = Comparison {
@@ -217,6 +218,7 @@ fn compare_self_checks(
             replies: answers,
             online,
             has_owner,
+            is_profile_changing,
             versions,
             programs: self_check::groups_by_program(&views),
         };

@@ -4,6 +4,7 @@ pub(crate) mod contention;
 pub(crate) mod data_path;
 pub(crate) mod followed;
 pub(crate) mod host_rule;
+pub(crate) mod late_profile;
 pub(crate) mod log_damage;
 pub(crate) mod overdue;
 pub(crate) mod quorum_disk;
@@ -35,6 +36,7 @@ pub(crate) enum Reporter {
     DataDisks,
     ResourceTypes,
     Evidence,
+    Profile,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -51,6 +53,7 @@ pub(crate) enum NodeFault {
     HostRule(host_rule::Fault),
     Teardown(teardown::Fault),
     Overdue(overdue::Fault),
+    LateProfile(late_profile::Fault),
     /// A fault that a later version reports.
     Unknown,
     /// A fault whose `reason` is the name of the resource type that found it.
@@ -73,6 +76,7 @@ impl NodeFault {
             Self::Teardown(_) => Kind::TeardownFailed,
             Self::ResourceType(fault) => fault.kind(),
             Self::Overdue(fault) => fault.probe.declaration().kind,
+            Self::LateProfile(_) => Kind::ProfileChanging,
             Self::Unknown => Kind::Unrecognized,
         }
     }
@@ -91,6 +95,7 @@ impl NodeFault {
             Self::Teardown(fault) => fault,
             Self::ResourceType(fault) => fault,
             Self::Overdue(fault) => fault,
+            Self::LateProfile(fault) => fault,
             Self::Unknown => &Unknown,
         }
     }
@@ -107,7 +112,11 @@ impl NodeFault {
             Self::Teardown(_) => Probe::DataDisks,
             Self::ResourceType(_) => Probe::Monitors,
             Self::Overdue(fault) => fault.probe,
-            Self::Contention(_) | Self::LogDamage(_) | Self::SlowDisk(_) | Self::Unknown => {
+            Self::Contention(_)
+            | Self::LogDamage(_)
+            | Self::SlowDisk(_)
+            | Self::LateProfile(_)
+            | Self::Unknown => {
                 return None;
             }
         })
