@@ -27,10 +27,10 @@ They freeze if the disk is too slow for the new profile. This setting takes no
 --if or --reason.
 
 Examples:
-  qctl cluster set profile=medium  for a disk that needs up to 300 ms
-  qctl cluster set tolerate_s=10   ride out the stuns of virtual machines
+  qctl cluster set profile=medium   for a disk that needs up to 300 ms
+  qctl cluster set tolerate_s=10    ride out the stuns of virtual machines
   qctl cluster set promise_s=120
-  qctl cluster set promise_s=0     never wait; such a pause freezes the groups")]
+  qctl cluster set promise_s=0      never wait; such a pause freezes the groups")]
 pub(super) struct Args {
     /// The settings to change
     #[arg(required = true, value_name = "KEY=VALUE", value_parser = crate::client::settings::parse_name_value)]
