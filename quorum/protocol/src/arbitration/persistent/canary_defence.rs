@@ -69,15 +69,15 @@ impl Persistent {
         key: Key,
         kind: ReservationType,
     ) -> Verdict {
-        match evaluate(state, key, kind) {
-            Verdict::OtherHolder(held)
-                if held.key.is_some_and(|key| self.is_own_canary(key)) && !self.is_lapsed() =>
-            {
-                let others = state.registrations.iter().filter(|one| one.key != key);
-                Verdict::Others(others.cloned().collect())
-            }
-            verdict => verdict,
+        let verdict = evaluate(state, key, kind);
+        let Verdict::OtherHolder(held) = &verdict else {
+            return verdict;
+        };
+        if self.is_lapsed() || !held.key.is_some_and(|key| self.is_own_canary(key)) {
+            return verdict;
         }
+        let others = state.registrations.iter().filter(|one| one.key != key);
+        Verdict::Others(others.cloned().collect())
     }
 
     fn is_own_canary(&self, key: Key) -> bool {
