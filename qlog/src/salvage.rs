@@ -14,6 +14,7 @@ use crate::recover::{
 };
 use crate::storage::{CheckedReads, Storage};
 use crate::superblock::{Cluster, ParsedSuperblock, Superblock};
+use crate::terms::{self, Term};
 use crate::words::round_up;
 use std::sync::Arc;
 
@@ -65,6 +66,7 @@ struct Source {
     prefix: IntactPrefix,
     damage: Option<OpenError>,
     last_epoch: Epoch,
+    terms: Vec<Term>,
     /// Each object's name and contents, or `None` for damaged contents.
     objects: Vec<(String, Option<Aligned>)>,
     older_objects: bool,
@@ -84,10 +86,12 @@ impl Source {
                 let bytes = state::read_object(from, &shared, object, "an object");
                 (name.clone(), bytes.ok())
             });
+        let last_epoch = last_epoch(from, &superblock);
         Ok(Self {
             prefix,
             damage,
-            last_epoch: last_epoch(from, &superblock),
+            last_epoch,
+            terms: terms::salvage_terms(from, &superblock, last_epoch),
             objects: objects.collect(),
             older_objects: stored.is_some_and(|stored| stored.objects_may_be_stale()),
             cluster: superblock.cluster,
@@ -175,9 +179,9 @@ fn last_epoch<S: Storage>(from: &S, superblock: &Superblock) -> Epoch {
 }
 
 /// Copies the intact contents of `from` to a new log in `to`: the checkpoint, the records up to the
-/// first damage, and the named objects. LSNs are preserved. `progress` receives the number of bytes
-/// of `to` formatted so far. The new log's epochs start above the highest epoch in `from`, so that
-/// the old log can never appear newer.
+/// first damage, the named objects, and the history of its owners. LSNs are preserved. `progress`
+/// receives the number of bytes of `to` formatted so far. The new log's epochs start above the
+/// highest epoch in `from`, so that the old log can never appear newer.
 ///
 /// The records may pack less densely in the new log. If they do not fit, the salvage restarts with
 /// a larger ring than `format` has, at the cost of space for checkpoints.
@@ -243,7 +247,8 @@ fn write_new_log<T: Storage>(
     let first = prefix.first.unwrap_or(checkpoint.map_or(Lsn(1), Lsn::next));
     let guards = crate::Guards::ALL_ON;
     create_from(to, format, source.cluster.clone(), first, guards, progress)?;
-    let new = open(Arc::clone(to), &mut ()).map_err(SalvageError::Open)?;
+    let mut new = open(Arc::clone(to), &mut ()).map_err(SalvageError::Open)?;
+    terms::inherit(&mut new, source.terms.clone());
     let claim = Claim::new(Owner::default(), Fencing::Unfenced);
     let log = new.claim_after(claim, source.last_epoch)?;
     if let Some((_, state)) = &prefix.checkpoint {

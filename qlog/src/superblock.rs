@@ -11,6 +11,7 @@ use crate::layout::{Format, Layout, MAX_SEGMENTS, RingSet, SUPERBLOCK_BYTES};
 use crate::sum::{Seed, Sums};
 use crate::words::{Le16, Le32, Le64, to_u32};
 use bytemuck::{Pod, Zeroable, bytes_of, pod_read_unaligned};
+use std::num::NonZeroU8;
 
 /// The format version that this program writes.
 pub(crate) const FORMAT_MAJOR_VERSION: u32 = 1;
@@ -102,8 +103,12 @@ pub(crate) struct Superblock {
     /// The end of the epoch, if its owner closed the log or handed it over.
     pub(crate) clean: Option<Extent>,
     pub(crate) parked: bool,
+    /// The only node that should take a parked log at once, if one is named.
+    pub(crate) successor: Option<NonZeroU8>,
     /// The encoded [terms](crate::terms), which each superblock passes on to the next.
     pub(crate) annex: Vec<u8>,
+    /// The encoded details of those terms, which are passed on likewise.
+    pub(crate) term_details: Vec<u8>,
 }
 
 #[derive(Clone, Copy, Pod, Zeroable)]
@@ -170,6 +175,8 @@ struct SuperblockBytes {
 const CHECKSUMMED_DATA_OFFSET: usize = 16;
 /// The offset of the annex, which begins with its length.
 const ANNEX_OFFSET: usize = 1408;
+/// The offset of the terms' details, which begin with their length. The longest annex ends here.
+const TERM_DETAILS_OFFSET: usize = 3688;
 const FLAG_CLEAN: u16 = 1;
 const FLAG_PARKED: u16 = 2;
 
@@ -232,10 +239,7 @@ impl Superblock {
             chunks: Le32::new(self.format.chunks),
             region_bytes: Le64::new(self.format.region_bytes),
             sealed_count: length_as_le16(self.sealed.len()),
-            flags: Le16::new(
-                if self.clean.is_some() { FLAG_CLEAN } else { 0 }
-                    | if self.parked { FLAG_PARKED } else { 0 },
-            ),
+            flags: Le16::new(self.flags()),
             epoch: Le64::new(self.epoch.0),
             incarnation: Le64::new(self.incarnation),
             key: Le64::new(self.owner.key),
@@ -261,13 +265,23 @@ impl Superblock {
         );
         let mut bytes = vec![0; SUPERBLOCK_BYTES];
         bytes[..size_of::<SuperblockBytes>()].copy_from_slice(bytes_of(&raw));
-        let (length, annex) = bytes[ANNEX_OFFSET..].split_at_mut(size_of::<Le16>());
-        length.copy_from_slice(bytes_of(&length_as_le16(self.annex.len())));
-        annex[..self.annex.len()].copy_from_slice(&self.annex);
+        write_counted(&mut bytes[ANNEX_OFFSET..TERM_DETAILS_OFFSET], &self.annex);
+        write_counted(&mut bytes[TERM_DETAILS_OFFSET..], &self.term_details);
         let sums = Sums::of(seed(offset, guards), &bytes[CHECKSUMMED_DATA_OFFSET..]);
         bytes[8..12].copy_from_slice(&sums.crc32.to_le_bytes());
         bytes[12..16].copy_from_slice(&sums.crc32c.to_le_bytes());
         bytes
+    }
+
+    /// Returns the flags. A successor, in the high byte, replaces [`FLAG_PARKED`], so that version
+    /// 0.1.5 finds a closed log and does not race for it.
+    fn flags(&self) -> u16 {
+        let clean = if self.clean.is_some() { FLAG_CLEAN } else { 0 };
+        match self.successor {
+            _ if !self.parked => clean,
+            None => clean | FLAG_PARKED,
+            Some(node) => clean | u16::from_le_bytes([0, node.get()]),
+        }
     }
 
     /// Parses `bytes`, which were read from `offset`.
@@ -290,9 +304,8 @@ impl Superblock {
         if major != FORMAT_MAJOR_VERSION || features != 0 {
             return ParsedSuperblock::Newer { major, features };
         }
-        let (length, annex) = bytes[ANNEX_OFFSET..].split_at(size_of::<Le16>());
-        let annex = annex.get(..usize::from(pod_read_unaligned::<Le16>(length).get()));
-        raw.decode_superblock(annex.unwrap_or_default())
+        let annex = read_counted(&bytes[ANNEX_OFFSET..TERM_DETAILS_OFFSET]);
+        raw.decode_superblock(annex, read_counted(&bytes[TERM_DETAILS_OFFSET..]))
             .map_or(ParsedSuperblock::Damaged, |all| {
                 ParsedSuperblock::Valid(Box::new(all))
             })
@@ -307,9 +320,23 @@ impl Superblock {
     }
 }
 
+/// Writes the length of `value`, and then `value`.
+fn write_counted(place: &mut [u8], value: &[u8]) {
+    let (length, rest) = place.split_at_mut(size_of::<Le16>());
+    length.copy_from_slice(bytes_of(&length_as_le16(value.len())));
+    rest[..value.len()].copy_from_slice(value);
+}
+
+/// Returns what [`write_counted`] wrote, or nothing if the length exceeds the place.
+fn read_counted(place: &[u8]) -> &[u8] {
+    let (length, rest) = place.split_at(size_of::<Le16>());
+    let value = rest.get(..usize::from(pod_read_unaligned::<Le16>(length).get()));
+    value.unwrap_or_default()
+}
+
 impl SuperblockBytes {
     /// Decodes the fields, or returns `None` if any is invalid.
-    fn decode_superblock(&self, annex: &[u8]) -> Option<Superblock> {
+    fn decode_superblock(&self, annex: &[u8], term_details: &[u8]) -> Option<Superblock> {
         let format = Format {
             block_bytes: self.block_bytes.get(),
             segments: self.segments.get(),
@@ -321,6 +348,7 @@ impl SuperblockBytes {
         };
         format.layout().ok()?;
         let flags = self.flags.get();
+        let successor = NonZeroU8::new(flags.to_le_bytes()[1]);
         let name = self.name.get(..usize::from(self.name_bytes.get()))?;
         let [newest, previous] = self.catalogues;
         let superblock = Superblock {
@@ -357,8 +385,10 @@ impl SuperblockBytes {
                 previous.decode_catalogue_ref()?,
             ],
             clean: (flags & FLAG_CLEAN != 0).then(|| self.clean.decode_extent()),
-            parked: flags & FLAG_PARKED != 0,
+            parked: flags & FLAG_PARKED != 0 || successor.is_some(),
+            successor,
             annex: annex.to_vec(),
+            term_details: term_details.to_vec(),
         };
         superblock.is_possible().then_some(superblock)
     }
@@ -501,7 +531,9 @@ mod tests {
             ],
             clean: Some(extent),
             parked: true,
+            successor: None,
             annex: vec![1, 0, 7],
+            term_details: vec![1],
         }
     }
 
@@ -523,6 +555,20 @@ mod tests {
         assert_eq!(
             Superblock::parse(&bytes[..100], 4096, Guards::ALL_ON),
             ParsedSuperblock::Absent
+        );
+    }
+
+    #[test]
+    fn successor_is_stored_in_place_of_the_parked_flag() {
+        let named = Superblock {
+            successor: NonZeroU8::new(200),
+            ..example()
+        };
+        let bytes = named.emit(0, Guards::ALL_ON);
+        assert_eq!(bytes[94..96], [1, 200]);
+        assert_eq!(
+            Superblock::parse(&bytes, 0, Guards::ALL_ON),
+            ParsedSuperblock::Valid(Box::new(named))
         );
     }
 

@@ -1,8 +1,13 @@
 //! The recent terms of ownership, in the superblock's annex. See `FORMAT.md`, "Terms".
 //!
 //! Invariants:
-//! * A term is written by the superblock that claims its epoch, so it costs no command.
+//! * A term is written by the superblock that claims its epoch, and its end by the one that closes
+//!   or parks the log, so neither costs a command.
 //! * Recovery never depends on the annex. One that cannot be decoded counts as empty.
+
+mod details;
+
+pub use details::{Details, End, Ending, Pauses};
 
 use crate::error::OpenError;
 use crate::guards::Guards;
@@ -33,7 +38,7 @@ pub enum Beginning {
     Restart = 4,
 }
 
-/// One node's uninterrupted ownership. It gets a further epoch after each failed write.
+/// One node's uninterrupted ownership. It gets a further epoch after each failed write or pause.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Term {
     /// The epoch with which it began.
@@ -44,6 +49,8 @@ pub struct Term {
     pub beginning: Beginning,
     /// Whose it is.
     pub claimant: Claimant,
+    /// What versions after 0.1.5 record in addition.
+    pub details: Details,
 }
 
 /// What an owner records about itself.
@@ -56,6 +63,24 @@ pub struct Claimant {
     /// The host's name, of which 64 bytes are kept.
     pub host: String,
     /// The host's clock at the claim, in milliseconds since 1970.
+    pub wall_ms: u64,
+}
+
+/// What an owner has observed up to a claim.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Observations {
+    /// The pauses that its term has survived.
+    pub pauses: Pauses,
+    /// The owner that it last found defending the disk.
+    pub predecessor: Option<Sighting>,
+}
+
+/// Evidence that an owner was alive.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Sighting {
+    /// The owner's reservation key.
+    pub key: u64,
+    /// The observer's clock, in milliseconds since 1970.
     pub wall_ms: u64,
 }
 
@@ -78,7 +103,12 @@ pub struct History {
 ///
 /// # Panics
 /// Panics if `value` exceeds [`VALUE_BYTES_MAX`].
-pub fn record_term<S>(log: &mut Recovered<S>, claimant: Claimant, value: &[u8]) {
+pub fn record_term<S>(
+    log: &mut Recovered<S>,
+    claimant: Claimant,
+    observed: Observations,
+    value: &[u8],
+) {
     assert!(
         value.len() <= VALUE_BYTES_MAX,
         "the caller limits the value"
@@ -90,17 +120,52 @@ pub fn record_term<S>(log: &mut Recovered<S>, claimant: Claimant, value: &[u8]) 
             if last.last_epoch == previous.epoch && last.claimant.term_id == claimant.term_id =>
         {
             last.last_epoch = epoch;
+            last.details.pauses = Some(observed.pauses);
         }
-        Some(_) | None => terms.push(Term {
-            first_epoch: epoch,
-            last_epoch: epoch,
-            beginning: beginning_after(previous, claimant.node),
-            claimant,
-        }),
+        Some(_) | None => {
+            conclude(&mut terms, previous, observed.predecessor);
+            terms.push(Term {
+                first_epoch: epoch,
+                last_epoch: epoch,
+                beginning: beginning_after(previous, terms.last(), claimant.node),
+                claimant,
+                details: Details {
+                    is_retime: log.is_relabelled,
+                    pauses: Some(observed.pauses),
+                    ..Details::default()
+                },
+            });
+        }
     }
     terms.drain(..terms.len().saturating_sub(TERMS_MAX));
     let value = value.to_vec();
-    log.superblock.annex = Annex { terms, value }.emit();
+    Annex { terms, value }.store_in(&mut log.superblock);
+}
+
+/// Adds `end` to the term that writes `superblock`, if that term is recorded.
+pub(crate) fn end_term(superblock: &mut Superblock, end: End) {
+    let mut annex = Annex::of(superblock);
+    let own = annex.terms.last_mut();
+    if let Some(term) = own.filter(|term| term.last_epoch == superblock.epoch) {
+        term.details.end = Some(end);
+        annex.store_in(superblock);
+    }
+}
+
+/// Returns the terms that the salvage of a log passes on. `last` is the highest epoch in the log.
+pub(crate) fn salvage_terms<S: Storage>(from: &S, newest: &Superblock, last: Epoch) -> Vec<Term> {
+    let mut terms = read_terms(from, newest);
+    conclude(&mut terms, newest, None);
+    if let Some(term) = terms.last_mut().filter(|term| term.last_epoch == last) {
+        term.details.was_salvaged = true;
+    }
+    terms
+}
+
+/// Makes the claim of a new log begin its history with `terms`.
+pub(crate) fn inherit<S>(log: &mut Recovered<S>, terms: Vec<Term>) {
+    let value = Vec::new();
+    Annex { terms, value }.store_in(&mut log.superblock);
 }
 
 /// Reads the terms from the superblocks.
@@ -110,20 +175,10 @@ pub fn record_term<S>(log: &mut Recovered<S>, claimant: Claimant, value: &[u8]) 
 pub fn history(storage: &dyn Storage) -> Result<History, OpenError> {
     CheckedReads::run_checked_pass(storage, |storage| {
         let newest = roots::read_newest_superblock(storage, Guards::ALL_ON, &mut Vec::new())?;
-        // An earlier superblock may still have the terms that version 0.1.4 has dropped.
-        let mut terms = Vec::<Term>::new();
-        for superblock in roots::read_lineage(storage, &newest) {
-            for term in Annex::of(&superblock).terms.into_iter().rev() {
-                if terms
-                    .last()
-                    .is_none_or(|it| term.last_epoch < it.first_epoch)
-                {
-                    terms.push(term);
-                }
-            }
+        let mut terms = read_terms(storage, &newest);
+        if newest.clean.is_some() {
+            conclude(&mut terms, &newest, None);
         }
-        terms.truncate(TERMS_MAX);
-        terms.reverse();
         Ok(History {
             terms,
             epoch: newest.epoch,
@@ -132,6 +187,42 @@ pub fn history(storage: &dyn Storage) -> Result<History, OpenError> {
             cluster: newest.cluster,
         })
     })
+}
+
+fn read_terms<S: Storage>(storage: &S, newest: &Superblock) -> Vec<Term> {
+    // An earlier superblock may still have the terms that version 0.1.4 has dropped.
+    let mut terms = Vec::<Term>::new();
+    for superblock in roots::read_lineage(storage, newest) {
+        for term in Annex::of(&superblock).terms.into_iter().rev() {
+            if terms
+                .last()
+                .is_none_or(|it| term.last_epoch < it.first_epoch)
+            {
+                terms.push(term);
+            }
+        }
+    }
+    terms.truncate(TERMS_MAX);
+    terms.reverse();
+    terms
+}
+
+/// Completes the term that wrote `last` as its final superblock with what that superblock shows.
+fn conclude(terms: &mut [Term], last: &Superblock, sighting: Option<Sighting>) {
+    let Some(term) = terms.last_mut().filter(|it| it.last_epoch == last.epoch) else {
+        return;
+    };
+    let sighting = sighting.filter(|seen| seen.key == last.owner.key);
+    let (ending, wall_ms) = match last.clean {
+        Some(_) => (Ending::Clean, None),
+        None => (Ending::Interrupted, sighting.map(|seen| seen.wall_ms)),
+    };
+    term.details.was_parked = last.parked;
+    term.details.end.get_or_insert(End {
+        ending,
+        status: None,
+        wall_ms,
+    });
 }
 
 /// Returns the first epoch of the term that wrote `superblock`, and the value that it advertises.
@@ -144,12 +235,19 @@ pub(crate) fn current(superblock: &Superblock) -> (Epoch, Vec<u8>) {
     }
 }
 
-fn beginning_after(previous: &Superblock, node: u32) -> Beginning {
+fn beginning_after(previous: &Superblock, last: Option<&Term>, node: u32) -> Beginning {
+    // A salvage claims an epoch as node 0, and is no owner.
+    let (owner, is_parked) = match last {
+        Some(term) if term.details.was_salvaged && previous.owner.node == 0 => {
+            (term.claimant.node, term.details.was_parked)
+        }
+        Some(_) | None => (previous.owner.node, previous.parked),
+    };
     if previous.epoch == Epoch(0) {
         Beginning::First
-    } else if previous.owner.node == node {
+    } else if owner == node {
         Beginning::Restart
-    } else if previous.parked {
+    } else if is_parked {
         Beginning::HandOver
     } else {
         Beginning::Takeover
@@ -165,7 +263,17 @@ struct Annex {
 
 impl Annex {
     fn of(superblock: &Superblock) -> Self {
-        Self::parse(&superblock.annex, superblock.epoch).unwrap_or_default()
+        let mut annex = Self::parse(&superblock.annex, superblock.epoch).unwrap_or_default();
+        let all = details::parse(&superblock.term_details, annex.terms.len());
+        for (term, details) in annex.terms.iter_mut().zip(all) {
+            term.details = details;
+        }
+        annex
+    }
+
+    fn store_in(&self, superblock: &mut Superblock) {
+        superblock.annex = self.emit();
+        superblock.term_details = details::emit(self.terms.iter().map(|term| term.details));
     }
 
     fn parse(bytes: &[u8], newest: Epoch) -> Option<Self> {
@@ -173,6 +281,9 @@ impl Annex {
             return None;
         };
         let (terms, value) = rest.split_at_checked(usize::from(count) * size_of::<TermBytes>())?;
+        if usize::from(count) > TERMS_MAX || value.len() > VALUE_BYTES_MAX {
+            return None;
+        }
         let terms = terms.chunks_exact(size_of::<TermBytes>());
         let terms = terms.map(|bytes| pod_read_unaligned::<TermBytes>(bytes).decode(newest));
         Some(Self {
@@ -236,6 +347,7 @@ impl TermBytes {
                     .to_owned(),
                 wall_ms: self.wall_ms.get(),
             },
+            details: Details::default(),
         };
         let epochs = [Epoch(1), term.first_epoch, term.last_epoch, newest];
         epochs.is_sorted().then_some(term)
@@ -262,6 +374,7 @@ mod tests {
                 host: "db1".into(),
                 wall_ms: 1000,
             },
+            details: Details::default(),
         };
         assert_eq!(annex.terms, [term]);
         assert_eq!(annex.value, b"db1:80");

@@ -45,6 +45,7 @@ pub(crate) fn approve_overwrite(
         segment_size: None,
         accept_shared_content,
         searched_bytes: Some(searched_bytes),
+        may_leave_room: false,
     };
     Ok(Destination::prepare(verb, Path::new(disk), &sizing, consent, context)?.is_some())
 }

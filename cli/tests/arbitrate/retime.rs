@@ -178,6 +178,8 @@ fn live_owner_keeps_the_disk_and_paused_contenders_are_refused() {
     let terms = history["terms"].as_array().unwrap().iter();
     let nodes: Vec<&Value> = terms.map(|term| &term["node"]).collect();
     assert_eq!(nodes, [1, 2, 2, 1]);
+    let causes = [0, 1, 2, 3].map(|term| &history["terms"][term]["cause"]);
+    assert_eq!(causes, ["first", "retime", "retime", "hand-over"]);
     assert!(
         operator
             .run("log history emu:disk?nexus=operator")

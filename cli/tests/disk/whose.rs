@@ -96,6 +96,26 @@ fn plain_file_systems_and_accepted_content_are_arbitrated() {
     }
 }
 
+/// Returns the command with which the refusal of `disk` ends.
+fn erasing_command(world: &World, disk: &str) -> String {
+    let (refusal, code) = world.document(&format!("arbitrate --host-files . {disk}"));
+    assert_eq!(code, 113);
+    let next = refusal["error"]["next"].as_str().unwrap();
+    next.lines().last().unwrap().replace('\'', "")
+}
+
+#[test]
+fn advice_for_an_old_signature_erases_it() {
+    let leases = [0, 1, 2, 4, 8].map(|at| (at * MIB, LOCKSPACE));
+    for pieces in [&[(0, &b"SBD_SBD_"[..])][..], &leases] {
+        let world = World::with_content(pieces);
+        let command = erasing_command(&world, "emu:q?nexus=a");
+        assert_eq!(world.code(command.strip_prefix("qctl ").unwrap()), 0);
+        let page = world.run(&format!("{ARBITRATE} -- true"));
+        assert!(page.contains("waiting"), "{page}");
+    }
+}
+
 #[test]
 fn a_signature_among_the_records_of_a_log_is_only_data() {
     let world = World::with_content(&[(0, b"QLOG-SB\0"), (65_536, b"\x01\x16\x19\x70")]);

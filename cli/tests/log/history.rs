@@ -3,7 +3,7 @@
 use super::world::World;
 use crate::shown::CliFixture;
 use insta::assert_snapshot;
-use qlog::internal::{Claimant, record_term};
+use qlog::internal::{Claimant, Observations, record_term};
 use qlog::storage::FileStorage;
 use qlog::{Claim, Fencing, Log, Owner};
 use serde_json::json;
@@ -18,7 +18,7 @@ fn claim(world: &World, node: u32, term_id: u64) -> Log<FileStorage> {
         host: format!("host\x1b{node}"),
         wall_ms: term_id * 1000,
     };
-    record_term(&mut found, claimant, &[b'v'; 256]);
+    record_term(&mut found, claimant, Observations::default(), &[b'v'; 256]);
     found
         .claim(Claim::new(Owner { node, key: 0 }, Fencing::Unfenced))
         .unwrap()
@@ -93,4 +93,24 @@ fn a_scsi2_reservation_is_named_as_the_reason_why_nothing_can_be_read() {
         .perform(&reserve, options.bound);
     assert_eq!(world.code(&line), 24, "{reserved:?}");
     assert!(world.run(&line).contains("SCSI-2"));
+}
+
+#[test]
+fn salvage_keeps_the_terms_and_is_no_owner() {
+    for (is_parked, began) in [(true, "hand-over"), (false, "takeover")] {
+        let world = World::with_log();
+        let owner = claim(&world, 1, 1);
+        if is_parked {
+            owner.park().unwrap();
+        }
+        drop(owner);
+        assert_eq!(world.code("log salvage q new"), 0);
+        std::fs::rename(world.path("new"), world.path("q")).unwrap();
+        claim(&world, 2, 2);
+        let (history, _) = world.document("log history q");
+        let causes = [0, 1].map(|term| &history["terms"][term]["cause"]);
+        assert_eq!(causes, ["first", began], "{history:#}");
+        assert_eq!(history["terms"][1]["began"], began);
+        assert!(world.run("log history q").contains("the log was salvaged"));
+    }
 }

@@ -206,3 +206,37 @@ fn log_on_a_logical_unit_is_salvaged_to_a_file() {
     let (same, code) = world.document("log salvage emu:disk?nexus=a emu:disk?nexus=a");
     assert_eq!(code, 1, "{same:#}");
 }
+
+#[test]
+fn log_is_enlarged_onto_any_larger_disk() {
+    let world = World::with_used_log();
+    for (disk, option, mib) in [
+        ("a", "", 12),
+        ("b", "--size 4MiB", 4),
+        ("c", "--size 12MiB", 12),
+    ] {
+        let disk = format!("emu:{disk}?nexus=n&size=12M");
+        let (copied, code) = world.document(&format!("log salvage q {disk} {option}"));
+        assert_eq!(code, 0, "{copied:#}");
+        assert_eq!(copied["format"]["region_bytes"], mib << 20, "{copied:#}");
+        assert_eq!(world.code(&format!("log verify {disk}")), 0);
+        assert!(world.run(&format!("log dump {disk}")).contains("record 30"));
+    }
+    let refusal = world.run("log salvage q emu:d?nexus=n&size=12M --size 13MiB");
+    assert!(refusal.contains("has only 12 MiB"), "{refusal}");
+}
+
+/// The earlier log has the higher epoch, and superblocks at the end of the disk.
+#[test]
+fn smaller_log_leaves_nothing_of_one_that_filled_the_disk() {
+    let (world, disk) = (World::with_used_log(), "emu:disk?nexus=n&size=12M");
+    assert_eq!(world.code(&format!("log salvage q {disk}")), 0);
+    assert_eq!(world.code("log create fresh --size 1MiB --cluster beta"), 0);
+    let line = format!("log salvage fresh {disk} --size 2MiB --yes");
+    assert_eq!(world.code(&line), 0);
+    assert_eq!(world.code(&format!("log verify {disk}")), 0);
+    assert_eq!(
+        world.document(&format!("log history {disk}")).0["cluster"],
+        "beta"
+    );
+}

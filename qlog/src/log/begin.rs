@@ -29,6 +29,7 @@ use std::sync::Mutex;
 pub fn relabel<S>(log: &mut Recovered<S>, label: Cluster) {
     assert!(label.fits_in_superblock(), "the caller limits the label");
     log.superblock.cluster = label;
+    log.is_relabelled = true;
 }
 
 impl<S: Storage> Recovered<S> {
@@ -113,6 +114,8 @@ impl<S: Storage> Recovered<S> {
             roots: Mutex::new(Roots {
                 superblock,
                 catalogue,
+                term_end: None,
+                successor: None,
             }),
         };
         if let Some(replacement) = &self.replacement {
@@ -149,6 +152,7 @@ impl<S: Storage> Recovered<S> {
             catalogues,
             clean: None,
             parked: false,
+            successor: None,
             ..self.superblock.clone()
         })
     }

@@ -113,7 +113,9 @@ pub(crate) fn create_from<S: Storage>(
         catalogues: [None, None],
         clean: None,
         parked: false,
+        successor: None,
         annex: Vec::new(),
+        term_details: Vec::new(),
     };
     superblocks::replace(storage, &layout, &superblock, guards)
         .map_err(|(offset, source)| CreateError::Write { offset, source })?;

@@ -42,9 +42,11 @@ use crate::layout::{Layout, RingSet};
 use crate::recover::LogContext;
 use crate::storage::Storage;
 use crate::superblock::{Extent, Parked, Superblock};
+use crate::terms::{End, end_term};
 use batching::BatchPolicy;
 use place::Tail;
 use std::collections::BTreeSet;
+use std::num::NonZeroU8;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use waiters::Waiters;
@@ -114,6 +116,20 @@ struct Writer {
 struct Roots {
     superblock: Superblock,
     catalogue: Catalogue,
+    /// What the superblock that closes or parks the log will say about the end of the term.
+    term_end: Option<End>,
+    /// The node that the superblock which parks the log will name.
+    successor: Option<NonZeroU8>,
+}
+
+/// Makes the closing or parking of `log` record how its term has ended.
+pub fn record_end<S: Storage>(log: &Log<S>, end: End) {
+    log.lock_roots().term_end = Some(end);
+}
+
+/// Makes the parking of `log` name the only node that should take it over at once, if any.
+pub fn record_successor<S: Storage>(log: &Log<S>, node: Option<u8>) {
+    log.lock_roots().successor = node.and_then(NonZeroU8::new);
 }
 
 /// An append that may not be durable yet.
@@ -306,7 +322,11 @@ impl<S: Storage> Log<S> {
         let mut superblock = roots.superblock.clone();
         superblock.clean = Some(extent);
         superblock.parked = parked;
+        superblock.successor = roots.successor.filter(|_| parked);
         superblock.freed = RingSet::default();
+        if let Some(end) = roots.term_end {
+            end_term(&mut superblock, end);
+        }
         self.replace_superblock(&mut roots, superblock)?;
         Ok(roots.superblock.clone())
     }

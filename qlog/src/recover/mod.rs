@@ -231,6 +231,8 @@ pub struct Recovered<S> {
     pub(crate) notes: Vec<Note>,
     /// What a claim stores in place of a damaged log's contents.
     pub(crate) replacement: Option<survey::Replacement>,
+    /// Whether the claim serves to replace the label.
+    pub(crate) is_relabelled: bool,
 }
 
 /// A summary of the newest superblock: the last owner, and whether that owner handed the log over.
@@ -381,6 +383,7 @@ fn read_checked(
         is_last_unproved: chain.is_last_unproved,
         notes,
         replacement: None,
+        is_relabelled: false,
     };
     recovered.check_for_lost_epoch(&prefetched.overlay(storage))?;
     Ok(recovered)
@@ -498,6 +501,7 @@ impl Recovered<()> {
             is_last_unproved: self.is_last_unproved,
             notes: self.notes,
             replacement: self.replacement,
+            is_relabelled: self.is_relabelled,
         }
     }
 

@@ -88,6 +88,7 @@ impl<S: Storage> Recovered<S> {
             is_last_unproved: fixed.is_last_unproved != 0,
             notes: Vec::new(),
             replacement: None,
+            is_relabelled: false,
         };
         (fixed.magic == MAGIC && found.is_plausible()).then_some(found)
     }

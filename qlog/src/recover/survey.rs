@@ -165,6 +165,7 @@ fn read(storage: &CheckedReads<'_>, replay: &mut dyn Replay) -> Result<Survey<()
         is_last_unproved: true,
         notes: Vec::new(),
         replacement: None,
+        is_relabelled: false,
     };
     Ok(Survey {
         log,

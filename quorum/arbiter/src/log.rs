@@ -8,6 +8,8 @@
 //! ```
 
 use crate::arbiter::{Fenced, Ownership, Stage};
+use crate::host::now;
+use crate::internal::wall_clock::wall_ms_at;
 use qlog::internal::{Claimant, record_term};
 use qlog::{Claim, ClaimError, Fencing, Log, OpenError, Owner, Proof, Recovered, Replay, Storage};
 use quorum_protocol::times::Times;
@@ -166,7 +168,8 @@ fn claim_with_proof<S: Storage, R>(
         ownership.check()?;
         let error = match open() {
             Ok((mut found, replayed)) => {
-                record_term(&mut found, claimant(ownership, node), value);
+                let observed = ownership.facts().observations();
+                record_term(&mut found, claimant(ownership, node), observed, value);
                 match begin_log_epoch(found, ownership, proof, cluster, node) {
                     Ok((log, notes)) => {
                         return Ok(Claimed {
@@ -222,12 +225,11 @@ pub fn park<S: Storage>(log: &Log<S>, ownership: &Ownership) -> Result<(), ParkE
 
 fn claimant(ownership: &Ownership, node: u32) -> Claimant {
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let wall = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     Claimant {
-        term_id: ownership.term_id(),
+        term_id: ownership.facts().id,
         node,
         host: host.trim_end().to_owned(),
-        wall_ms: u64::try_from(wall.as_millis()).unwrap_or(u64::MAX),
+        wall_ms: wall_ms_at(now()),
     }
 }
 

@@ -4,6 +4,7 @@
 //! * [`session`]: the main loop, which feeds events to `Tenancy` and executes its outputs.
 //! * [`again`], [`signals`]: the next attempt after a loss (`--again`), and what prevents it.
 //! * [`mount`]: the file system that the owner mounts (`--mount`).
+//! * [`site`], [`command_record`]: what the next start needs to clean up after a kill.
 //! * [`quorum_log`]: the log that the owner claims and parks in (`--log`).
 //! * [`other_times`], [`retime`]: refusing a log with other times, and `qctl log retime`.
 //! * [`events`]: the name, fields and message of every event.
@@ -15,6 +16,7 @@
 //! * [`systemd`]: notifications to the service manager.
 
 mod again;
+mod command_record;
 mod event_text;
 mod events;
 mod live_status;
@@ -31,6 +33,7 @@ pub(crate) mod retime;
 mod session;
 pub(crate) mod setup;
 mod signals;
+mod site;
 mod standby_thread;
 mod systemd;
 pub(crate) mod timeline;
@@ -53,6 +56,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use systemd::ServiceManager;
+use timeline::TimeColumn;
 
 /// `qctl arbitrate`.
 #[derive(clap::Args, Debug)]
@@ -174,6 +178,10 @@ pub(crate) struct Args {
     /// standard output to CMD
     #[arg(long, value_name = "WHERE", default_value = "stdout")]
     events: ResultsDestination,
+    /// Begin each line of events with the date and time in UTC, instead of the seconds since the
+    /// start
+    #[arg(long)]
+    timestamps: bool,
     /// Serve Prometheus metrics on this address and port, or on this local port
     #[arg(long, value_name = "ADDRESS")]
     metrics: Option<metrics::Address>,
@@ -193,6 +201,15 @@ impl Args {
             return program::reject_empty_command(&self.command);
         }
         program::check_program_runnable(&self.command)
+    }
+
+    /// Returns how the events of an attempt that began at `began_ns` show their time.
+    const fn time_column(&self, began_ns: u64) -> TimeColumn {
+        if self.timestamps {
+            TimeColumn::TimeOfDay
+        } else {
+            TimeColumn::Since(began_ns)
+        }
     }
 
     /// Starts the metrics server, if requested, and returns a note with its URL.

@@ -5,6 +5,7 @@ use crate::common::words::quoted;
 use quorum_arbiter::keeper::DEADLINE_EXPIRED_ERRNO;
 use quorum_protocol::arbitration::{Refused, Stopped};
 use scsi::reservation::Reservation;
+use std::collections::BTreeSet;
 
 /// The facts that determine the exit code.
 pub(super) struct FinalState<'a> {
@@ -24,6 +25,8 @@ pub(super) struct FinalState<'a> {
     pub(super) wait_expired: bool,
     /// The reservation holder when the wait for the disk expired, if the disk reports one.
     pub(super) holder: Option<&'a Reservation>,
+    /// The other nodes of this cluster that had a key when this node first read the disk's state.
+    pub(super) registered_peers: &'a BTreeSet<u8>,
     /// The error that has prevented access to the disk since this node last read the disk's state.
     pub(super) last_error: Option<&'a str>,
     /// Whether a second stop request made the process exit before the disk responded.
@@ -32,6 +35,8 @@ pub(super) struct FinalState<'a> {
     pub(super) watchdog: Option<&'a str>,
     /// Why the quorum log or the file system could not be used.
     pub(super) log: Option<Failure>,
+    /// Why the command could not be thawed, although this node held the disk again.
+    pub(super) thaw_obstacle: Option<Failure>,
     /// The `errno` with which the command failed to start.
     pub(super) not_started: Option<i32>,
 }
@@ -58,14 +63,27 @@ impl FinalState<'_> {
                 Err(self.disk_lost_error(&refused.to_string()))
             }
             Stopped::NotTaken { holder } => Err(self.not_taken_error(holder.as_ref())),
+            Stopped::Refused(refused @ Refused::CannotRegister(_))
+                if !self.registered_peers.is_empty() =>
+            {
+                Err(Failure {
+                    next: self.former_number_hint(),
+                    ..refusal_error(self.disk, refused)
+                })
+            }
             Stopped::Refused(refused) => Err(refusal_error(self.disk, refused)),
             Stopped::Deposed { holder } => Err(self.disk_lost_error(&format!(
                 "another node took the disk{}",
                 holder_suffix(holder.as_ref())
             ))),
-            Stopped::SelfStop { .. } => {
-                Err(self.disk_lost_error("ownership could not be confirmed in time"))
-            }
+            Stopped::SelfStop { .. } => Err(match self.thaw_obstacle {
+                Some(obstacle) => Failure::new(
+                    Exit::Lost,
+                    format!("the command could not be thawed: {}", obstacle.message),
+                    obstacle.next,
+                ),
+                None => self.disk_lost_error("ownership could not be confirmed in time"),
+            }),
             Stopped::Withdrawn if self.wait_expired => Err(self.wait_expired_error()),
             Stopped::Withdrawn if self.had_command => Err(never_ran_error()),
             Stopped::Released { .. } | Stopped::Parked | Stopped::Withdrawn if log.is_some() => {
@@ -125,6 +143,21 @@ impl FinalState<'_> {
             Exit::Conflict,
             format!("another node holds the disk{}", holder_suffix(holder)),
             format!("{}, or {or}", self.show_disk_hint()),
+        )
+    }
+
+    /// Advises a host whose nexus has the key of another node number.
+    fn former_number_hint(&self) -> String {
+        let options = self
+            .registered_peers
+            .iter()
+            .map(|node| format!("--node {node}"));
+        format!(
+            "start again with the number that this host had before: {}. To keep the new number, \
+             let another host take the disk first, or free the disk as `qctl disk show {}` \
+             explains. If two hosts share an initiator name, give each its own",
+            Vec::from_iter(options).join(" or "),
+            quoted(self.disk)
         )
     }
 
@@ -221,10 +254,7 @@ pub(super) fn refusal_error(disk: &str, refused: &Refused) -> Failure {
         Refused::CannotRegister(_) => Failure::new(
             Exit::IllegalRequest,
             message,
-            format!(
-                "{hint}; if this host has left it reserved under another --node, let another \
-                     host take the disk first, or free it"
-            ),
+            format!("{hint}; give each host its own initiator name, and keep its --node"),
         ),
     }
 }
@@ -260,7 +290,10 @@ mod tests {
     use super::FinalState;
     use crate::common::exit::Exit;
     use quorum_protocol::arbitration::{Refused, Stopped};
+    use std::collections::BTreeSet;
     use std::time::Duration;
+
+    static NO_PEERS: BTreeSet<u8> = BTreeSet::new();
 
     fn sample_final_state(stopped: Option<&Stopped>) -> FinalState<'_> {
         FinalState {
@@ -272,7 +305,9 @@ mod tests {
             no_preempt: false,
             wait_expired: false,
             holder: None,
+            registered_peers: &NO_PEERS,
             last_error: None,
+            thaw_obstacle: None,
             forced_exit: false,
             watchdog: None,
             not_started: None,

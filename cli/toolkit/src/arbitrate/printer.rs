@@ -8,7 +8,7 @@
 
 use super::record::{Record, What};
 use super::repeats::Repeats;
-use super::timeline::Line;
+use super::timeline::{Line, TimeColumn};
 use crate::common::output::Output;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::Duration;
@@ -27,8 +27,8 @@ pub(super) struct Printer {
 }
 
 impl Printer {
-    /// Starts the printing thread. Timeline offsets are relative to `began_ns`.
-    pub(super) fn start(mut output: Output, began_ns: u64) -> Self {
+    /// Starts the printing thread.
+    pub(super) fn start(mut output: Output, time: TimeColumn) -> Self {
         let (records, records_rx) = sync_channel::<Record>(QUEUE_CAPACITY);
         let (ended_tx, ended) = sync_channel(1);
         std::thread::spawn(move || {
@@ -39,7 +39,7 @@ impl Printer {
                 }
                 let line = Line {
                     record: &record,
-                    began_ns,
+                    time,
                     who: None,
                 };
                 // An output error, such as a closed pipe, must not cause the loss of the disk.

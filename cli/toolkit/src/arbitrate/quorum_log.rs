@@ -8,11 +8,15 @@ use super::other_times::Contender;
 use super::standby_thread::StandbyThread;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
+use qlog::internal::{End, MarkWatch, record_end, record_successor};
 use qlog::storage::FileStorage;
 use qlog::{Entry, Log, Lsn, OpenError, Replay, Root, Storage};
 use quorum_arbiter::arbiter::{Ownership, QuorumLog};
+use quorum_arbiter::internal::hand_over::Successor;
 use quorum_arbiter::log::{Claimed, ExpectedCluster, LogError, ParkError, claim};
 use quorum_arbiter::lun::Lun;
+use quorum_protocol::arbitration::NodeNumber;
+use quorum_protocol::arbitration::internal::is_mark_for;
 use quorum_protocol::times::Times;
 use scsi::disk::Disk;
 use std::io;
@@ -175,7 +179,9 @@ impl LogAccess {
     pub(super) fn reader(&self) -> Box<dyn QuorumLog> {
         match &self.backing {
             LogBackingStore::Lun(lun) => Box::new(lun.reader()),
-            LogBackingStore::Path(path) => Box::new(PathReader(path.clone())),
+            LogBackingStore::Path(path) => {
+                Box::new(PathReader(path.clone(), NodeNumber(self.node)))
+            }
         }
     }
 
@@ -226,10 +232,15 @@ impl LogAccess {
         &self,
         log: Arc<OwnedLog>,
         ownership: Ownership,
+        end: End,
+        successor: Successor,
         on_done: impl FnOnce(Result<(), ParkError>) + Send + 'static,
     ) {
-        self.thread
-            .run(move || on_done(quorum_arbiter::log::park(&log, &ownership)));
+        self.thread.run(move || {
+            record_end(&log, end);
+            record_successor(&log, successor);
+            on_done(quorum_arbiter::log::park(&log, &ownership));
+        });
     }
 }
 
@@ -242,13 +253,20 @@ impl LogBackingStore {
     }
 }
 
-/// A reader that opens the file for each read, so the file need not exist in advance.
-struct PathReader(PathBuf);
+/// A reader that opens the file for each read, so the file need not exist in advance. It
+/// leaves out a mark that is meant for another node than the given one.
+struct PathReader(PathBuf, NodeNumber);
 
 impl QuorumLog for PathReader {
     fn root(&mut self) -> Result<Root, String> {
         let storage = FileStorage::open(&self.0).map_err(|error| error.to_string())?;
-        qlog::peek(&storage).map_err(|error| error.to_string())
+        let mut root = qlog::peek(&storage).map_err(|error| error.to_string())?;
+        root.parked = root.parked.and_then(|_| {
+            let mut watch = MarkWatch::default();
+            let parked = watch.read(&storage);
+            parked.filter(|_| is_mark_for(self.1, watch.successor().map(NodeNumber)))
+        });
+        Ok(root)
     }
 }
 
@@ -289,6 +307,12 @@ pub(super) fn unusable_log_error(
     cluster: &str,
     error: &LogError,
 ) -> Failure {
+    if let (LogLocation::Path(path), LogError::Storage(why)) = (location, error)
+        && why.kind() == io::ErrorKind::NotFound
+    {
+        let missing = missing_log_error(path, cluster);
+        return Failure::new(Exit::CannotOpen, missing.message, missing.next);
+    }
     let location = match location {
         LogLocation::Disk => disk.to_owned(),
         LogLocation::Path(path) => path.display().to_string(),

@@ -77,7 +77,7 @@ pub(crate) fn format_attention_codes(attention: Attention) -> String {
 #[cfg(test)]
 mod tests {
     use super::{Holder, Record, Registration, What};
-    use crate::arbitrate::timeline::Line;
+    use crate::arbitrate::timeline::{Line, TimeColumn};
     use crate::common::output::Report;
     use serde_json::{Value, json};
     use std::collections::BTreeSet;
@@ -280,7 +280,7 @@ mod tests {
         let record = Record::new(crate::common::clock::now(), 7, what);
         let line = Line {
             record: &record,
-            began_ns: 0,
+            time: TimeColumn::Since(0),
             who: None,
         };
         let mut document = json!({ "schema": "arbitrate/1" });

@@ -2,24 +2,28 @@
 //! names.
 
 use super::Args;
-use super::mount::{LeftoverError, Leftovers, Site};
+use super::mount::{LeftoverError, Leftovers};
 use super::quorum_log::LogAccess;
 use super::record::What;
 use super::session::failure_from_start_error;
+use super::site::Site;
 use crate::common::Context;
 use crate::common::clock::ms;
 use crate::common::exit::{Exit, Failure};
 pub(crate) use crate::common::named::ProfileArg;
 use crate::common::output::print_warning;
 use crate::common::words::quoted;
+use crate::disk::erasing;
 use quorum_arbiter::arbiter::{Settings, WatchdogOptions};
 use quorum_arbiter::internal::advice::unmount_caution;
 use quorum_arbiter::internal::exclusion::PendingProof;
 use quorum_arbiter::internal::setup::{
-    self, ExpectedDisk, Guards, LocalUse, OPEN_TIMEOUT, ReadyDisk, SetupError, SharedContent,
+    self, ExpectedDisk, Guards, LocalUse, OPEN_TIMEOUT, ReadyDisk, SessionLocks, SetupError,
+    SharedContent,
 };
 use quorum_protocol::arbitration::{Config, Mode, NodeNumber, Policy};
 use quorum_protocol::times::{Demand, Times};
+use scsi::disk::internal::{ArbiterPreview, preview_arbiter};
 use scsi::disk::{AccessMethod, Disk, Options, Purpose};
 use scsi::internal::hash::fnv1a64;
 use scsi::reservation::{Answer, Capabilities, Reply, Support, Verb};
@@ -42,7 +46,7 @@ pub(super) struct Setup {
     pub(super) disk: ReadyDisk,
     /// The arbiter's settings.
     pub(super) settings: Settings,
-    /// Where the mount is recorded.
+    /// Where the mount and the command are recorded.
     pub(super) site: Site,
     /// The quorum log.
     pub(super) log: Option<LogAccess>,
@@ -77,9 +81,20 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
         guards.shared_content = SharedContent::Unchecked;
     }
     let running = Cell::new(None);
+    let sessions = match preview(&args.disk, context)? {
+        Some(preview) => {
+            guards.expected.check(&preview.disk).map_err(refusal)?;
+            // The old command holds the locks.
+            let site = site(args, &preview.disk)?;
+            remove_leftovers(&site)?;
+            SessionLocks::take(&preview, &site.runtime_dir).map_err(refusal)?
+        }
+        None => SessionLocks::NOT_NEEDED,
+    };
     let mut checked = guards.open(
+        sessions,
         |purpose| open_without_leftovers(args, context, purpose, &running),
-        |error| refusal_beside(error, running.get()),
+        |error| refusal_beside(error, &args.disk, running.get()),
     )?;
     let (mode, why) = choose_mode(args.mode, checked.disk())?;
     if args.freeze_for.is_some() {
@@ -178,13 +193,7 @@ fn open_without_leftovers(
     running: &Cell<Option<u32>>,
 ) -> Result<Disk, Failure> {
     let disk = open(args, context, purpose)?;
-    let mut leftovers = Leftovers::default();
-    let result = leftovers.remove(&site(args, &disk)?);
-    // These are no events, because a guard may still refuse the start.
-    for note in &leftovers.removed {
-        print_warning(note);
-    }
-    result.map_err(leftover_failure)?;
+    let leftovers = remove_leftovers(&site(args, &disk)?)?;
     running.set(leftovers.running);
     if leftovers.removed.is_empty() {
         return Ok(disk);
@@ -192,6 +201,25 @@ fn open_without_leftovers(
     // The disk's uses are found when it is opened.
     drop(disk);
     open(args, context, purpose)
+}
+
+fn remove_leftovers(site: &Site) -> Result<Leftovers, Failure> {
+    let mut leftovers = Leftovers::default();
+    let result = leftovers.remove(site);
+    // These are no events, because a guard may still refuse the start.
+    for note in &leftovers.removed {
+        print_warning(note);
+    }
+    result.map(|()| leftovers).map_err(leftover_failure)
+}
+
+/// Identifies an iSCSI disk without ending the session of an arbiter that is running.
+pub(super) fn preview(name: &str, context: &Context) -> Result<Option<ArbiterPreview>, Failure> {
+    let options = Options {
+        bound: OPEN_TIMEOUT,
+        ..Options::default()
+    };
+    crate::disk::opening::open_by(name, &context.global, &options, preview_arbiter)
 }
 
 fn leftover_failure(error: LeftoverError) -> Failure {
@@ -204,7 +232,7 @@ fn leftover_failure(error: LeftoverError) -> Failure {
         ),
         LeftoverError::Unknown(error) => Failure::new(
             Exit::Unsafe,
-            format!("not started: cannot remove the mount of an earlier qctl arbitrate: {error}"),
+            format!("not started: cannot clean up after an earlier qctl arbitrate: {error}"),
             "run the same command again as root; if that fails too, reset this host without a \
              shutdown, which would write old data back",
         ),
@@ -212,7 +240,7 @@ fn leftover_failure(error: LeftoverError) -> Failure {
 }
 
 /// Like [`refusal`]. The mount of a `running` arbitration is not for the operator to remove.
-fn refusal_beside(error: SetupError, running: Option<u32>) -> Failure {
+fn refusal_beside(error: SetupError, disk: &str, running: Option<u32>) -> Failure {
     match (&error, running) {
         (SetupError::InUse(_) | SetupError::HiddenMount(_), Some(pid)) => Failure::new(
             Exit::Unsafe,
@@ -221,6 +249,11 @@ fn refusal_beside(error: SetupError, running: Option<u32>) -> Failure {
                 "qctl disk held   (process {pid} already arbitrates for this disk, and has mounted \
                  it)"
             ),
+        ),
+        (SetupError::SharedContent(content), _) => Failure::new(
+            Exit::Foreign,
+            error.to_string(),
+            erasing::advice(disk, *content),
         ),
         _ => refusal(error),
     }
@@ -302,8 +335,14 @@ pub(super) fn refusal(error: SetupError) -> Failure {
         SetupError::SharedContent(_) => Failure::new(
             Exit::Foreign,
             message,
-            "choose another disk; if no host uses this content any more, erase it, or pass \
+            "choose another disk; if no host uses this content any more, pass \
              --accept-shared-content",
+        ),
+        SetupError::Lock(error) => failure_from_start_error(&error.into()),
+        SetupError::SessionInUse(_) => Failure::new(
+            Exit::Conflict,
+            message,
+            "remove ?session= from the URL, or choose another number",
         ),
         SetupError::NotSimulated => {
             Failure::usage(message, "omit the option and unset the variable")

@@ -14,7 +14,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub(super) const PARKED_SIGNAL: Signal = Signal::SIGUSR1;
 
 /// The signal that ends a term cleanly, but does not end `--again`.
-const HAND_OVER_SIGNAL: Signal = Signal::SIGUSR2;
+pub(super) const HAND_OVER_SIGNAL: Signal = Signal::SIGUSR2;
 
 const STOP_SIGNALS: [Signal; 3] = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP];
 

@@ -11,12 +11,21 @@ use anstyle::Style;
 use serde_json::Value;
 use std::io::{self, Write};
 
-/// An event record, together with the time at which its timeline started.
+/// What the first column of a timeline shows.
+#[derive(Clone, Copy)]
+pub(crate) enum TimeColumn {
+    /// The time since this start of the timeline, in nanoseconds on CLOCK_BOOTTIME.
+    Since(u64),
+    /// The date and the time of day, as `qctl log history` prints them.
+    TimeOfDay,
+}
+
+/// An event record, as a line of a timeline.
 pub(crate) struct Line<'a> {
     /// The event to print.
     pub(crate) record: &'a Record,
-    /// The start of the timeline, on CLOCK_BOOTTIME.
-    pub(crate) began_ns: u64,
+    /// How the line shows its time.
+    pub(crate) time: TimeColumn,
     /// The label of the event's source, if several sources share a timeline.
     pub(crate) who: Option<(&'a str, Style)>,
 }
@@ -34,19 +43,29 @@ impl Report for Line<'_> {
         let Some((label, style, words)) = self.record.what.line() else {
             return Ok(());
         };
-        let offset = format_offset(self.record.monotonic_ns, self.began_ns);
-        write!(page, "{DETAIL_STYLE}{offset:>9}{DETAIL_STYLE:#}  ")?;
+        let (time, width) = match self.time {
+            TimeColumn::Since(began_ns) => (format_offset(self.record.monotonic_ns, began_ns), 9),
+            TimeColumn::TimeOfDay => (to_milliseconds(&self.record.time), 24),
+        };
+        write!(page, "{DETAIL_STYLE}{time:>width$}{DETAIL_STYLE:#}  ")?;
         if let Some((who, colour)) = self.who {
             write!(page, "{colour}{who:<7}{colour:#} ")?;
         }
         let (first, rest) = words.split_once('\n').unwrap_or((&words, ""));
         writeln!(page, "{style}{label:<11}{style:#} {first}")?;
-        let indent = if self.who.is_some() { 31 } else { 23 };
+        let indent = width + if self.who.is_some() { 22 } else { 14 };
         for line in rest.lines() {
             writeln!(page, "{:indent$}{line}", "")?;
         }
         Ok(())
     }
+}
+
+/// Gives a UTC time in RFC 3339 exactly three decimals.
+fn to_milliseconds(time: &str) -> String {
+    let time = time.trim_end_matches('Z');
+    let (seconds, fraction) = time.split_once('.').unwrap_or((time, ""));
+    format!("{seconds}.{fraction:0<3.3}Z")
 }
 
 /// Formats the time since `began_ns` as `1.234s`.

@@ -401,7 +401,7 @@ impl<'a> Harness<'a> {
                     let (name, style) = styled_node_name(record.node);
                     self.context.output.event(&timeline::Line {
                         record,
-                        began_ns,
+                        time: timeline::TimeColumn::Since(began_ns),
                         who: Some((&name, style)),
                     })?;
                 }

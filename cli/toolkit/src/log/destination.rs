@@ -10,6 +10,7 @@
 
 use super::json::{self, Device, Place};
 use super::location::{self, Location};
+use super::prefix::Prefix;
 use super::{failure, unit};
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
@@ -72,6 +73,9 @@ pub struct Wish {
     /// Maps a disk's size to the number of bytes that are searched for data. By default, all are.
     #[arg(skip)]
     pub searched_bytes: Option<fn(u64) -> u64>,
+    /// Whether `size` may be less than the size of a device.
+    #[arg(skip)]
+    pub may_leave_room: bool,
 }
 
 /// A description of what would be overwritten.
@@ -127,6 +131,17 @@ impl Destination {
 
     /// Opens the destination for writing, creating it if necessary.
     pub(super) fn open(&self) -> Result<Arc<dyn Storage>, Failure> {
+        let (whole, format) = (self.open_whole()?, self.plan.format);
+        if !leaves_room(whole.region_bytes(), &format) {
+            return Ok(whole);
+        }
+        match Prefix::prepare(whole, format.region_bytes) {
+            Ok(prefix) => Ok(Arc::new(prefix)),
+            Err(error) => Err(failure::from_io(&self.plan.place.path, "write it", &error)),
+        }
+    }
+
+    fn open_whole(&self) -> Result<Arc<dyn Storage>, Failure> {
         if let Some(lun) = &self.unit {
             return Ok(Arc::new(lun.unfenced()));
         }
@@ -196,6 +211,11 @@ impl Drop for Destination {
     }
 }
 
+/// Returns whether a log of this format ends before the end of a device of `bytes`.
+pub(super) fn leaves_room(bytes: u64, format: &Format) -> bool {
+    bytes.saturating_sub(format.region_bytes) >= u64::from(format.block_bytes)
+}
+
 fn inspect_path(
     verb: &'static str,
     path: &Path,
@@ -254,7 +274,7 @@ fn inspect_path(
         path: path.to_owned(),
         is_device,
         is_unit: false,
-        bytes,
+        bytes: if is_device { existing_bytes } else { bytes },
         offset: 0,
     };
     let format = choose_log_format(path, bytes, device_block_size(path, is_device), sizing)?;
@@ -318,7 +338,7 @@ fn inspect_unit(
             path: path.to_owned(),
             is_device: false,
             is_unit: true,
-            bytes,
+            bytes: existing_bytes,
             offset: 0,
         },
         exists: true,
@@ -441,7 +461,7 @@ fn add_inner_contents(
     let described = shared.map(|content| content.to_string());
     found.extend(described.filter(|content| !found.contains(content)));
     if found.is_empty() {
-        let size = disk.region_bytes();
+        let size = sizing.size.unwrap_or_else(|| disk.region_bytes());
         let data = first_data(disk, sizing.searched_bytes.map_or(size, |of| of(size)));
         // Writing may repair a bad block, so --yes must remain possible.
         found
@@ -476,6 +496,16 @@ fn choose_log_size(
         None => Err(Failure::usage(
             format!("{}: a size is required for the new log", path.display()),
             "add a size, such as --size 64MiB",
+        )),
+        Some(size) if sizing.may_leave_room && size <= existing_bytes => Ok(size),
+        Some(size) if sizing.may_leave_room && is_device => Err(Failure::usage(
+            format!(
+                "{} has only {}, but --size is {}",
+                path.display(),
+                location::format_bytes(existing_bytes),
+                location::format_bytes(size)
+            ),
+            "omit --size to use the whole device, or choose a larger device",
         )),
         Some(size) if is_device && size != existing_bytes => Err(Failure::usage(
             format!(

@@ -23,6 +23,7 @@ pub mod failure;
 pub mod history;
 pub(crate) mod json;
 pub(crate) mod location;
+mod prefix;
 pub mod progress;
 pub(crate) mod retime;
 pub(crate) mod salvage;

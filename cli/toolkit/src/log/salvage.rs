@@ -1,10 +1,10 @@
 //! `qctl log salvage`: copies the intact parts of a damaged log to a new one. The damaged log is
 //! only read.
 
-use super::destination::{Destination, Plan, Wish};
+use super::destination::{Destination, Plan, Wish, leaves_room};
 use super::json::{self, Lsn, Place, Refusal};
 use super::progress::Bar;
-use super::{create, failure, location};
+use super::{create, failure, location, unit};
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use crate::common::interrupt::UndoOnSignal;
@@ -25,7 +25,10 @@ use std::path::{Path, PathBuf};
 Copies the checkpoint, the records up to the first damage, and all intact
 objects, keeping their numbers. Later records are not copied, because they may
 depend on the missing ones; `qctl log dump` shows them. The new log has its own
-id and epoch, and is closed.
+id and epoch, keeps the history of owners, and is closed.
+
+On a device, the new log takes all space, or with --size only the start, which
+is quicker on a large LUN. Such a log is lost if its first 32 KiB are destroyed.
 
 The newest intact checkpoint is used, even if a normal open would reject it. If
 the latest checkpoint is damaged, the previous one is used. If the latest
@@ -73,14 +76,19 @@ impl Args {
         {
             return Err(failure::from_open(&self.from, error));
         }
-        let mut sizing = self.wish.clone();
-        if !self.to.exists() && sizing.size.is_none() {
-            sizing.size = Some(source.bytes);
+        let mut sizing = Wish {
+            may_leave_room: true,
+            ..self.wish.clone()
+        };
+        // An election's log may be much smaller than its disk.
+        let old_bytes = (found.log.as_ref()).map_or(source.bytes, |log| log.format.region_bytes);
+        if !unit::is_unit_name(&self.to) && !self.to.exists() {
+            sizing.size.get_or_insert(old_bytes);
         }
         if let Some(log) = &found.log {
             // The largest record that the old log accepted must fit in a segment of the new one.
             sizing.segments.get_or_insert(log.format.segments);
-            if sizing.size.is_none_or(|size| size >= source.bytes) {
+            if sizing.size.is_none_or(|size| size >= old_bytes) {
                 sizing.segment_size.get_or_insert(log.format.segment_bytes);
             }
         }
@@ -183,6 +191,14 @@ impl Report for SalvageReport {
             self.plan.place.path.display(),
             self.plan.place.describe()
         )?;
+        let size = salvaged.format.region_bytes;
+        if leaves_room(self.plan.place.bytes, &salvaged.format) {
+            writeln!(
+                page,
+                "size        the first {}",
+                location::format_bytes(size)
+            )?;
+        }
         if salvaged.format != self.asked {
             writeln!(
                 page,

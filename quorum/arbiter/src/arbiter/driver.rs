@@ -201,6 +201,7 @@ impl Driver {
                     self.has_kept_closed.store(is_closed, Ordering::Release);
                     self.term.end();
                 }
+                self.term.observe(&event);
                 self.notices.emit(ArbiterEvent::Arbitration(event));
             }
             Order::ReportHung { path, verb } => {

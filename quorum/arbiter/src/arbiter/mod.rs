@@ -61,6 +61,7 @@ mod self_stop;
 mod serial_worker;
 mod serials;
 mod stall;
+mod term_facts;
 mod uevents;
 mod urgent;
 mod watchdog_feeder;
@@ -175,10 +176,12 @@ pub struct ContendOptions {
     /// Whether [`Arbiter::release`] leaves a disk reserved that was reserved when this node took
     /// it. [`internal::has_kept_disk_closed`] says whether it has.
     pub keeps_disk_closed: bool,
+    /// Whether a challenger that gives up lets the owner know, which takes up to one round.
+    pub announces_withdrawal: bool,
 }
 
 /// What is known about the host's use of a disk before an arbiter starts.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct HostFacts {
     traits: PathTraits,
     /// Whether the host may still have writes from an earlier term.
@@ -187,6 +190,8 @@ struct HostFacts {
     follows_old_version: bool,
     /// See [`Setup::former_keys`].
     former_keys: Vec<Key>,
+    /// The locks that were taken before the disk was opened.
+    locks: Option<NexusLocks>,
 }
 
 impl Arbiter {
@@ -247,8 +252,7 @@ impl Arbiter {
             reader,
             settings,
             ContendOptions::default(),
-            false,
-            Vec::new(),
+            internal::Preparation::default(),
         )
     }
 
@@ -272,6 +276,7 @@ impl Arbiter {
             scheduling: Scheduling::default(),
             outlasts_pauses: false,
             keeps_disk_closed: false,
+            announces_withdrawal: false,
         };
         Self::start_with_options(paths, Some(log), settings, contend)
     }
@@ -292,6 +297,7 @@ impl Arbiter {
             has_old_writes: false,
             follows_old_version: false,
             former_keys: Vec::new(),
+            locks: None,
         };
         Self::launch(paths, log, settings, contend, host, || Ok(()))
     }
@@ -326,7 +332,12 @@ impl Arbiter {
             .map_err(|why| std::io::Error::new(std::io::ErrorKind::InvalidInput, why))?;
         // Each path's thread holds all nexus locks, so a nexus stays locked until its last command
         // has returned.
-        let locks = Arc::new(NexusLocks::new(&settings.runtime_dir, &settings.wwid));
+        let locks =
+            (host.locks).unwrap_or_else(|| NexusLocks::new(&settings.runtime_dir, &settings.wwid));
+        if !locks.are_of(&settings.runtime_dir, &settings.wwid) {
+            return Err(std::io::Error::other("the name now leads to another disk").into());
+        }
+        let locks = Arc::new(locks);
         locks.take(
             &settings.nexuses,
             now() + times.command_bound + times.lateness,
@@ -375,6 +386,7 @@ impl Arbiter {
             .map(|log| {
                 LogReader::start(
                     log,
+                    node,
                     Arc::clone(&claimed),
                     results_in.clone(),
                     Arc::clone(&alarm),
@@ -397,6 +409,7 @@ impl Arbiter {
             marks: contend.marks,
             outlasts_pauses: contend.outlasts_pauses,
             keeps_disk_closed: contend.keeps_disk_closed,
+            announces_withdrawal: contend.announces_withdrawal,
             former_keys: host.former_keys,
             shortens_hand_over: true,
             guards: InternalGuards::ALL_ON,

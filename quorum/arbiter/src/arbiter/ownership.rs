@@ -7,12 +7,12 @@
 //! * The clock is read under the lock, so no proof is extended after a thread has seen it expire.
 //! * Once a log begins to park, only that log and its storage may still write.
 
+use super::term_facts::TermFacts;
 use crate::host::now;
 use quorum_protocol::Instant;
 use quorum_protocol::arbitration::internal::{TermState, WriteAccess};
 use quorum_protocol::tenancy::DiskAccessRight;
 use scsi::reservation::Key;
-use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -82,8 +82,7 @@ impl qlog::Proof for Ownership {
 
 #[derive(Debug)]
 struct Shared {
-    /// Random bits by which a log recognises a further claim of this term.
-    id: u64,
+    facts: TermFacts,
     state: Mutex<TermState>,
     changed: Condvar,
 }
@@ -96,9 +95,9 @@ fn fenced_error(state: &TermState, at: Instant) -> Fenced {
 }
 
 impl Ownership {
-    pub(super) fn new(term: u64, state: TermState) -> Self {
+    pub(super) fn new(term: u64, state: TermState, facts: TermFacts) -> Self {
         let shared = Shared {
-            id: RandomState::new().hash_one(term),
+            facts,
             state: Mutex::new(state),
             changed: Condvar::new(),
         };
@@ -109,8 +108,8 @@ impl Ownership {
         }
     }
 
-    pub(crate) fn term_id(&self) -> u64 {
-        self.shared.id
+    pub(crate) fn facts(&self) -> TermFacts {
+        self.shared.facts
     }
 
     /// Checks that the caller may still act as the owner. Call this immediately before every
@@ -287,7 +286,8 @@ impl Ownership {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use super::{Fenced, Ownership, TermState};
+    use super::{Fenced, Ownership, TermFacts, TermState};
+    use crate::arbiter::term_facts::Challenges;
     use crate::host::now;
     use quorum_protocol::Instant;
     use quorum_protocol::arbitration::Mode;
@@ -301,6 +301,11 @@ pub(super) mod tests {
     pub(in crate::arbiter) fn term_lasting(span: Duration) -> TermState {
         let times = Profile::Classic.times(Mode::Persistent);
         TermState::new(now(), None, now() + span, &times)
+    }
+
+    fn ownership_lasting(span: Duration) -> Ownership {
+        let facts = TermFacts::new(&Challenges::default());
+        Ownership::new(1, term_lasting(span), facts)
     }
 
     fn extend(ownership: &Ownership, until: Instant) -> Extension {
@@ -317,7 +322,7 @@ pub(super) mod tests {
 
     #[test]
     fn ownership_is_valid_until_its_extended_proof_expires() {
-        let ownership = Ownership::new(1, term_lasting(FAR_FUTURE));
+        let ownership = ownership_lasting(FAR_FUTURE);
         let far = ownership.proved_until();
         assert_eq!(ownership.check(), Ok(()));
         assert_eq!(extend(&ownership, far + FAR_FUTURE), Extension::Extended);
@@ -327,7 +332,7 @@ pub(super) mod tests {
 
     #[test]
     fn write_waits_for_an_overdue_clock_check() {
-        let ownership = Ownership::new(1, term_lasting(FAR_FUTURE));
+        let ownership = ownership_lasting(FAR_FUTURE);
         ownership.update(|state, _| state.record_clock_check(Instant::ZERO, false));
         let answer = spawn_write_check(&ownership);
         assert_eq!(answer.try_recv(), Err(TryRecvError::Empty));
@@ -337,7 +342,7 @@ pub(super) mod tests {
 
     #[test]
     fn after_a_stall_a_write_waits_no_longer_than_the_proof_lasts() {
-        let ownership = Ownership::new(1, term_lasting(Duration::from_millis(20)));
+        let ownership = ownership_lasting(Duration::from_millis(20));
         ownership.update(|state, at| state.record_clock_check(at, true));
         let answer = spawn_write_check(&ownership).recv().unwrap();
         assert!(answer.is_err(), "{answer:?}");
@@ -345,7 +350,7 @@ pub(super) mod tests {
 
     #[test]
     fn ownership_expires_by_the_clock_alone() {
-        let ownership = Ownership::new(1, term_lasting(Duration::ZERO));
+        let ownership = ownership_lasting(Duration::ZERO);
         assert!(ownership.check().is_err());
         assert_eq!(extend(&ownership, now() + FAR_FUTURE), Extension::TooLate);
         assert!(ownership.check().is_err());
@@ -353,7 +358,7 @@ pub(super) mod tests {
 
     #[test]
     fn revocation_affects_all_clones_and_wakes_waiters() {
-        let ownership = Ownership::new(1, term_lasting(FAR_FUTURE));
+        let ownership = ownership_lasting(FAR_FUTURE);
         let (far, last_proof) = (ownership.proved_until(), ownership.last_proof());
         let bearer = ownership.clone();
         let waiting = std::thread::spawn(move || bearer.wait_for_proof_beyond(far));

@@ -7,10 +7,12 @@
 use super::alarm::Alarm;
 use super::notice::{ArbiterEvent, Notices};
 use super::ownership::Ownership;
+use super::term_facts::{Challenges, TermFacts};
 use super::urgent::Scheduling;
 use crate::host::now;
 use crate::host::realtime::STACK_BYTES;
 use quorum_protocol::Instant;
+use quorum_protocol::arbitration::Event;
 use quorum_protocol::arbitration::internal::{TermState, Terms};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,6 +29,7 @@ pub(super) struct SharedTerm {
 #[derive(Debug, Default)]
 struct TermSlot {
     present: Option<Ownership>,
+    challenges: Challenges,
     ended: bool,
 }
 
@@ -42,6 +45,11 @@ impl SharedTerm {
     /// ended.
     pub(super) fn latest_ownership(&self) -> Option<Ownership> {
         self.lock().present.clone()
+    }
+
+    /// Notes what an event shows about the owner before this node.
+    pub(super) fn observe(&self, event: &Event) {
+        self.lock().challenges.observe(event, now());
     }
 
     /// Wakes the self-stop timer after disk ownership was extended or revoked.
@@ -69,7 +77,12 @@ impl Terms for &SharedTerm {
     fn begin(&mut self, term: TermState) {
         let mut slot = self.lock();
         let number = slot.present.as_ref().map_or(0, Ownership::term) + 1;
-        slot.present = Some(Ownership::new(number, term));
+        // An arbiter stops at a loss, so any further term of it follows a pause.
+        let facts = match &slot.present {
+            Some(lapsed) => TermFacts::resuming(lapsed, now()),
+            None => TermFacts::new(&slot.challenges),
+        };
+        slot.present = Some(Ownership::new(number, term, facts));
         drop(slot);
         self.alarm.ring();
     }

@@ -1,5 +1,6 @@
 //! The error of an election, and how the errors of the lower layers map to it.
 
+use super::InDoubt;
 use crate::arbiter::{LockError, StartError};
 use crate::internal::setup::SetupError;
 use crate::log::LogError;
@@ -15,6 +16,7 @@ pub struct Error {
     kind: ErrorKind,
     cause: Arc<dyn StdError + Send + Sync>,
     advice: Option<&'static str>,
+    in_doubt: Option<InDoubt>,
 }
 
 /// What a program can conclude from an [`Error`].
@@ -35,8 +37,10 @@ pub enum ErrorKind {
     BadLog,
     /// This node does not lead. The record, if any, was not written.
     NotLeader,
-    /// A commit was interrupted, usually by the end of the term. The next successful read, on any
-    /// node, shows whether it took effect.
+    /// A commit was interrupted, usually by the end of the term. Its record may be stored, and
+    /// may even reach the disk later, so [`Election::read`](super::Election::read) proves nothing.
+    /// A successful [`Leader::read`](super::Leader::read) shows whether it took effect, and so does
+    /// [`Election::settle`](super::Election::settle) on any node.
     OutcomeUnknown,
     /// The state rejected the record, or the log has no room for it. It was not written.
     /// [`Error::rejection`] gives the reason.
@@ -80,11 +84,33 @@ impl Error {
         }
     }
 
+    /// Returns whether the same call may succeed later, or on the next leader, without a change to
+    /// the program or the disk's contents. Repeating it is then safe.
+    ///
+    /// [`ErrorKind::OutcomeUnknown`] is not transient, because a repeated commit may be stored
+    /// twice. A campaign waits out transient errors, and never returns one.
+    #[must_use]
+    pub const fn is_transient(&self) -> bool {
+        matches!(
+            self.kind,
+            ErrorKind::Unavailable | ErrorKind::NotLeader | ErrorKind::Busy
+        )
+    }
+
+    /// Returns what [`Election::settle`](super::Election::settle) needs after
+    /// [`ErrorKind::OutcomeUnknown`]. It is `None` for all other errors, and if a closure has waited
+    /// for its own election, in which case the operation has not even begun.
+    #[must_use]
+    pub const fn in_doubt(&self) -> Option<InDoubt> {
+        self.in_doubt
+    }
+
     pub(super) fn new(kind: ErrorKind, cause: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
         Self {
             kind,
             cause: Arc::from(cause.into()),
             advice: None,
+            in_doubt: None,
         }
     }
 
@@ -93,9 +119,9 @@ impl Error {
         self
     }
 
-    /// Returns whether a campaign should try again.
-    pub(super) const fn is_transient(&self) -> bool {
-        matches!(self.kind, ErrorKind::Unavailable | ErrorKind::NotLeader)
+    pub(super) const fn doubting(mut self, commit: InDoubt) -> Self {
+        self.in_doubt = Some(commit);
+        self
     }
 
     /// Returns whether blocks of the log are bad, whichever program reads them.
@@ -113,10 +139,18 @@ impl Error {
         Self::new(ErrorKind::NotLeader, format!("not the leader: {why}"))
     }
 
+    /// Returns the error of commits that the end of `term` has interrupted.
+    pub(super) fn interrupted(term: u64, why: &'static str) -> Self {
+        Self::new(ErrorKind::OutcomeUnknown, why)
+            .advise("call `Election::settle` before repeating a commit")
+            .doubting(InDoubt::new(term, None))
+    }
+
     /// Returns the error of a request that comes after the term ended for this reason.
     pub(super) fn not_leader_since(reason: &Self) -> Self {
         Self {
             kind: ErrorKind::NotLeader,
+            in_doubt: None,
             ..reason.clone()
         }
     }
@@ -144,6 +178,9 @@ impl Error {
             SetupError::OtherDisk(_) | SetupError::OpenHangs(_) | SetupError::FlushHangs(_) => {
                 Self::unavailable(error)
             }
+            SetupError::Lock(error) => Self::from_start(error.into()),
+            SetupError::SessionInUse(_) => Self::new(ErrorKind::InUse, error)
+                .advise("remove `?session=` from the URL, or choose another number"),
             SetupError::NotSimulated => {
                 Self::new(ErrorKind::InvalidInput, error).advise("unset the variable")
             }
@@ -186,7 +223,8 @@ impl Error {
             // Trying again would keep ending the session of a leader with the same initiator name.
             Refused::CannotRegister(_) => (
                 ErrorKind::InUse,
-                "give each node its own initiator name and keep its number; see `qctl disk show`",
+                "start this host with the node number that it had before, and give each host its \
+                 own initiator name; `qctl disk show` lists the keys",
             ),
             Refused::NoPath(_) => return Self::unavailable(why.to_string()),
         };

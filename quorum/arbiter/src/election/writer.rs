@@ -10,18 +10,23 @@
 //! * A failed write discards the state, which may be ahead of the log.
 //! * A record is written again only if the newly claimed log lacks it, which [`Batch`] decides.
 
-use super::callbacks::Timed;
 use super::candidate::Candidate;
 use super::events::Level;
 use super::log_format::{self, Contents};
 use super::queue::{Queue, Reply, Task};
+use super::stopwatch::{Call, Timed};
 use super::term::Message;
 use super::{Error, ErrorKind, State};
 use crate::arbiter::Ownership;
+use crate::internal::hand_over::Successor;
 use crate::internal::read_back::{Outcome, ReadBack};
+use crate::internal::wall_clock::wall_ms_at;
 use crate::log::{self, ParkError};
 use crate::lun::{Lun, LunStorage};
-use qlog::internal::{Admission, StateReplay, checked_snapshot, confirm, term_of, test_write};
+use qlog::internal::{
+    Admission, StateReplay, checked_snapshot, confirm, force_checkpoint, term_of, test_write,
+};
+use qlog::internal::{End, Ending, record_end, record_successor};
 use qlog::{Cluster, Layout, Log, Lsn, StoreError};
 use quorum_protocol::tenancy::Input;
 use quorum_protocol::tenancy::internal::{Batch, Discontinuity};
@@ -29,7 +34,7 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
-/// How long after the last record it is sealed, which also shows it to followers.
+/// How long after the last record or claim it is sealed, which also shows it to followers.
 const SEAL_AFTER: Duration = Duration::from_millis(50);
 
 /// What the term needs to know about a claim of the log.
@@ -51,14 +56,12 @@ pub(super) struct Writer<S> {
     batch: Batch<Vec<u8>>,
     replies: Vec<Reply>,
     seal_at: Option<Instant>,
-    /// The failure of a commit that the term has outlasted without learning its outcome.
-    unresolved: Option<Error>,
     has_failed: bool,
 }
 
 struct OpenLog<S> {
     log: Log<LunStorage>,
-    state: S,
+    state: Timed<S>,
     admission: Admission,
     ownership: Ownership,
     read_back: ReadBack,
@@ -82,12 +85,12 @@ impl<S: State> Writer<S> {
             batch: Batch::default(),
             replies: Vec::new(),
             seal_at: None,
-            unresolved: None,
             has_failed: false,
         }
     }
 
     pub(super) fn run(mut self) {
+        self.queue.stopwatch.attach();
         loop {
             // Checked before each task, because a stream of reads must not put the seal off.
             if self.seal_at.take_if(|at| *at <= Instant::now()).is_some() {
@@ -106,9 +109,10 @@ impl<S: State> Writer<S> {
                 Task::Serve { count, bytes } => {
                     self.with_log(|writer, open| writer.serve(open, count, bytes));
                 }
+                Task::Checkpoint => self.with_log(Self::checkpoint),
                 Task::Idle => {}
-                Task::Drained => self.report(Message::Drained(self.unresolved.clone())),
-                Task::Park => self.park(),
+                Task::Drained => self.report(Message::Drained),
+                Task::Park(ending, successor) => self.park(ending, successor),
                 Task::Exit => return,
             }
         }
@@ -133,21 +137,20 @@ impl<S: State> Writer<S> {
         self.create_log_if_blank(&ownership)?;
         let storage = || Ok(self.lun.owned_by(ownership.clone()));
         let (expected, node) = (self.candidate.expected_log(), self.candidate.options.node);
-        let clock = &self.queue.replay_clock;
+        self.queue.stopwatch.count_apply_as(Call::Replay);
         let claimed = log::claim_advertising(
             storage,
             &ownership,
             expected,
             node.into(),
             &self.candidate.options.advertised,
-            || Timed(clock, clock.time(StateReplay::default)),
+            StateReplay::<Timed<S>>::default,
         );
         let log::Claimed { log, replay, notes } = claimed.map_err(Error::from_log)?;
         for note in notes {
             self.candidate.events.emit(Level::Warning, note);
         }
         let state = replay
-            .1
             .finish()
             .map_err(|error| Error::new(ErrorKind::BadLog, error))?;
         self.forget_records_before(log.position().next)?;
@@ -156,6 +159,8 @@ impl<S: State> Writer<S> {
             layout: *log.layout(),
             incarnation: log.incarnation(),
         };
+        self.queue.stopwatch.count_apply_as(Call::Commit);
+        self.seal_at = Some(Instant::now() + SEAL_AFTER);
         self.open = Some(OpenLog {
             read_back: ReadBack::new(&log, ownership.clone(), Some(self.lun.clone())),
             log,
@@ -226,9 +231,10 @@ impl<S: State> Writer<S> {
             return self.serve_oversized(open);
         }
         let room = room.map_err(rejected);
-        for request in (0..count).map_while(|_| self.queue.pop_request()) {
+        let stored = open.log.position().next.0 - 1;
+        for mut request in (0..count).map_while(|_| self.queue.pop_request()) {
             let mut undone = Ok(());
-            let applied = request.record.map_or(Ok(()), |record| {
+            let applied = request.work.take_record().map_or(Ok(()), |record| {
                 room.clone()?;
                 match open.admission.apply(&mut open.state, &record) {
                     Err(error @ StoreError::BadSnapshot(_)) => {
@@ -240,8 +246,10 @@ impl<S: State> Writer<S> {
                 self.batch.push(record);
                 Ok(())
             });
-            self.replies
-                .push((request.evaluate)(applied.map(|()| &open.state)));
+            let position = stored + self.batch.unwritten().len() as u64;
+            self.replies.push((request.evaluate)(
+                applied.map(|()| (&open.state.0, position)),
+            ));
             undone?;
         }
         if let Some(warning) = open.admission.take_warning() {
@@ -260,23 +268,46 @@ impl<S: State> Writer<S> {
     /// Serves one request while the state is too large for a checkpoint, and the log has no room
     /// for records. Only a record that makes the state fit is accepted.
     fn serve_oversized(&mut self, open: &mut OpenLog<S>) -> Result<(), Error> {
+        let Some(mut request) = self.queue.pop_request() else {
+            return Ok(());
+        };
+        let applied = request.work.take_record().map_or(Ok(()), |record| {
+            open.admission
+                .apply_by_checkpoint(&open.log, &mut open.state, &record)
+        });
+        if let Err(StoreError::Write(error)) = applied {
+            // The record has no LSN by which the next claim could tell whether it took effect. The
+            // term ends instead, so that the next one settles that.
+            let error = Error::unavailable(error);
+            self.queue.end(error.clone());
+            self.report(Message::WriterFailed(error.clone()));
+            return Err(error);
+        }
+        // For the same reason, only the next record shows that a follower has the change.
+        let state = (&open.state.0, open.log.position().next.0);
+        let applied = applied.map_err(|error| Error::new(ErrorKind::Rejected, error));
+        self.replies
+            .push((request.evaluate)(applied.map(|()| state)));
+        self.acknowledge(open)
+    }
+
+    fn checkpoint(&mut self, open: &mut OpenLog<S>) -> Result<(), Error> {
         let Some(request) = self.queue.pop_request() else {
             return Ok(());
         };
-        let applied = request.record.as_ref().map_or(Ok(()), |record| {
-            open.admission
-                .apply_by_checkpoint(&open.log, &mut open.state, record)
-        });
-        if let Err(StoreError::Write(error)) = applied {
-            // The record has no LSN by which the next claim could tell whether it took effect.
-            let unknown = Error::new(ErrorKind::OutcomeUnknown, error.to_string());
-            self.unresolved = Some(unknown.clone());
-            request.fail(unknown.advise("read the state before repeating the commit"));
-            return Err(Error::unavailable(error));
+        let written = force_checkpoint(&open.log, &open.state);
+        if let Err(StoreError::Write(error)) = written {
+            let error = Error::unavailable(error);
+            request.fail(error.clone());
+            return Err(error);
         }
-        let applied = applied.map_err(|error| Error::new(ErrorKind::Rejected, error));
+        if written.is_ok() && std::mem::take(&mut self.has_failed) {
+            self.report(Message::WriteSucceeded);
+        }
+        let state = (&open.state.0, open.log.position().next.0 - 1);
+        let written = written.map_err(|error| Error::new(ErrorKind::Rejected, error));
         self.replies
-            .push((request.evaluate)(applied.map(|()| &open.state)));
+            .push((request.evaluate)(written.map(|()| state)));
         self.acknowledge(open)
     }
 
@@ -293,6 +324,7 @@ impl<S: State> Writer<S> {
         }
         self.forget_records_before(open.log.position().next)?;
         self.replies.drain(..).for_each(|reply| reply());
+        self.queue.finish_begun();
         Ok(())
     }
 
@@ -316,8 +348,17 @@ impl<S: State> Writer<S> {
         Ok(())
     }
 
-    fn park(&mut self) {
+    fn park(&mut self, ending: Ending, successor: Successor) {
         let open = self.open.take();
+        if let Some(open) = &open {
+            let end = End {
+                ending,
+                status: None,
+                wall_ms: Some(wall_ms_at(crate::host::now())),
+            };
+            record_end(&open.log, end);
+            record_successor(&open.log, successor);
+        }
         let input = match open.map(|open| log::park(&open.log, &open.ownership)) {
             None | Some(Err(ParkError::NotOwner)) => Input::NotMarked,
             Some(sent) => Input::Marked {
@@ -335,6 +376,8 @@ impl<S: State> Writer<S> {
 
 impl<S> Drop for Writer<S> {
     fn drop(&mut self) {
-        let _term_is_over = self.term.send(Message::WriterExited);
+        let _term_is_over = self
+            .term
+            .send(Message::WriterFailed(Error::thread_failed()));
     }
 }

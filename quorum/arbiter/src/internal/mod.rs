@@ -12,6 +12,7 @@ pub mod disk_fit;
 pub mod exclusion;
 pub mod exit;
 pub mod files;
+pub mod hand_over;
 pub mod memory;
 pub mod mount_calls;
 pub mod oom;
@@ -28,6 +29,7 @@ pub mod roles;
 pub mod setup;
 pub mod threads;
 pub mod units;
+pub mod wall_clock;
 
 /// The process from which a monitor forks its keepers.
 pub mod template {

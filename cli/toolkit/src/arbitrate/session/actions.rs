@@ -3,7 +3,7 @@
 //! Calls that may hang in the kernel run on separate threads ([`crate::arbitrate::mount`],
 //! [`crate::arbitrate::quorum_log`]), which report their results to the main loop.
 
-use super::{Message, Session, instant_to_moment};
+use super::{Message, Session, instant_to_moment, term_end};
 use crate::arbitrate::mount::Mount;
 use crate::arbitrate::record::What;
 use crate::arbitrate::setup::still_in_use_hint;
@@ -27,13 +27,13 @@ impl Session<'_> {
                 self.spawn_mount_action(move |mount| Message::Mounted(mount.mount(&site)));
             }
             TenancyOutput::Unmount => {
-                let log = self.claimed.take();
+                let (log, end) = (self.claimed.take(), self.term_end());
                 let verifier = self.log.as_ref().map(|log| log.verifier.clone());
                 self.spawn_mount_action(move |mount| {
                     let _paused = verifier.as_ref().map(|verifier| verifier.pause());
-                    // Ignore a failure to close the log. The next owner then only has to read a
-                    // little more.
-                    let _closed = log.map(|log| log.close());
+                    if let Some(log) = log {
+                        term_end::close(&log, end);
+                    }
                     Message::Unmounted(mount.unmount())
                 });
             }
@@ -58,8 +58,14 @@ impl Session<'_> {
             TenancyOutput::KillKeeper => {
                 self.command.iter().for_each(SupervisedCommand::kill_keeper);
             }
-            TenancyOutput::Release => self.arbiter.release(),
-            TenancyOutput::Park => self.arbiter.park(),
+            TenancyOutput::Release => {
+                self.release();
+                self.show_wait_for_successor();
+            }
+            TenancyOutput::Park => {
+                self.arbiter.park();
+                self.show_wait_for_successor();
+            }
             TenancyOutput::DisarmWatchdog => self.arbiter.disarm_watchdog(),
             TenancyOutput::TellStopped {
                 at,
@@ -208,9 +214,15 @@ impl Session<'_> {
         let Some(access) = &self.log else {
             return Some(Input::NotMarked);
         };
-        access.write_hand_over_mark(log, ownership, move |sent| {
-            let _loop_is_over = inbox.send(Message::Parked(sent));
-        });
+        access.write_hand_over_mark(
+            log,
+            ownership,
+            self.term_end(),
+            self.successor,
+            move |sent| {
+                let _loop_is_over = inbox.send(Message::Parked(sent));
+            },
+        );
         None
     }
 }

@@ -60,6 +60,11 @@ impl Session<'_> {
     /// Builds the event for the arbiter's stop, and reports a remaining reservation to systemd.
     pub(super) fn stop_event(&self, why: &Stopped) -> What {
         let mut event = event_text::stop_event(&self.as_requested(why), self.cluster);
+        if let (What::Stopped { words, .. }, Stopped::Parked, Some(_)) =
+            (&mut event, why, self.successor)
+        {
+            "handed over".clone_into(words);
+        }
         if let What::Stopped {
             words,
             kept_reserved,
@@ -77,6 +82,11 @@ impl Session<'_> {
                     quoted(&self.args.disk)
                 );
             }
+        }
+        if let (What::Stopped { words, .. }, Stopped::SelfStop { .. }, Some(_)) =
+            (&mut event, why, &self.history.thaw_obstacle)
+        {
+            "the command could not be thawed, because its log is unusable".clone_into(words);
         }
         event
     }

@@ -1,6 +1,7 @@
 //! Starts the command after `--` or the shell line of `--then`, and handles their status reports.
 
 use super::{Message, Session};
+use crate::arbitrate::command_record::CommandRecordFile;
 use crate::arbitrate::record::What;
 use crate::common::clock::since_boot;
 use nix::unistd::Pid;
@@ -55,25 +56,26 @@ impl Session<'_> {
     }
 
     /// Returns a cgroup for the command, if this host allows one. It serves to freeze the command,
-    /// and lets the next start end a command that keeps an old mount busy.
+    /// and lets the next start end what is left of it.
     fn command_cgroup(&mut self) -> Option<Cgroup> {
-        let args = self.args;
-        if args.freeze_for.is_none() && args.mount.is_none() {
-            return None;
-        }
         let cgroup = own_cgroup().and_then(|own| own.child(&CGROUP_NAME).ok());
-        if cgroup.is_none() && args.freeze_for.is_some() {
+        if cgroup.is_none() && self.args.freeze_for.is_some() {
             self.print_remark(
                 "cannot create a cgroup, so the command will be frozen with SIGSTOP, which any \
                  SIGCONT undoes; run as root, or in a unit with Delegate=yes",
             );
         }
-        if let (Some(mount), Some(cgroup)) = (&args.mount, &cgroup)
-            && let Err(error) = mount.record_cgroup(cgroup)
+        // An earlier record of this process has the same lock.
+        self.command_record = None;
+        match cgroup
+            .as_ref()
+            .map(|it| CommandRecordFile::create(&self.site, it))
+            .transpose()
         {
-            self.print_remark(&format!(
+            Ok(record) => self.command_record = record,
+            Err(error) => self.print_remark(&format!(
                 "cannot record the command's cgroup, so the next start cannot end it: {error}"
-            ));
+            )),
         }
         cgroup
     }
@@ -181,6 +183,7 @@ impl Session<'_> {
     }
 
     fn on_command_exit(&mut self, status: u8) {
+        self.history.exited_at = Some(quorum_arbiter::arbiter::now());
         self.print(What::CommandEnded { status });
         self.command = None;
         self.step(Input::Ended { status });

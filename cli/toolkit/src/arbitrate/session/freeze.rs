@@ -1,12 +1,16 @@
 //! `--freeze-for`: connects the keeper's freezer and the arbiter's resumed terms to `Tenancy`.
 
 use super::{Message, Session};
+use crate::arbitrate::quorum_log::{LogLocation, unusable_log_error};
 use crate::arbitrate::record::What;
+use crate::common::words::quoted;
 use crate::disk::held::describe_protection;
+use qlog::OpenError;
 use quorum_arbiter::arbiter::internal::{access_right_of, can_outlast_pause, end_term};
 use quorum_arbiter::arbiter::now;
-use quorum_protocol::tenancy::Input;
+use quorum_arbiter::log::LogError;
 use quorum_protocol::tenancy::internal::{FreezeInput, FreezeOutput, handle_freeze, poll_freeze};
+use quorum_protocol::tenancy::{Input, Phase};
 use std::io;
 
 impl Session<'_> {
@@ -34,6 +38,41 @@ impl Session<'_> {
             let words = describe_protection(active).to_owned();
             self.print(What::FreezeProtection { active, words });
         }
+    }
+
+    /// Reports, once for each cause, a log that keeps the command frozen.
+    pub(super) fn report_thaw_obstacle(&mut self, error: &LogError) {
+        let args = self.args;
+        let (Some(place), Some(_), Phase::Owning) =
+            (&args.log, args.freeze_for, self.tenancy.phase())
+        else {
+            return;
+        };
+        // Otherwise the cause is the disk, whose events are reported already.
+        let is_proved = (self.arbiter.ownership()).is_some_and(|it| it.check().is_ok());
+        if !is_proved || matches!(error, LogError::Fenced(_)) {
+            return;
+        }
+        let mut obstacle = unusable_log_error(place, &args.disk, &args.cluster, error);
+        if let (LogLocation::Disk, LogError::Open(OpenError::NotALog)) = (place, error) {
+            obstacle.next = format!(
+                "find out what has overwritten the log. Then stop qctl on all hosts, free the disk \
+                 as `qctl disk show {}` explains, and run {}",
+                quoted(&args.disk),
+                obstacle.next
+            );
+        }
+        let known = self.history.thaw_obstacle.as_ref();
+        if known.is_none_or(|known| known.message != obstacle.message) {
+            self.print_remark(&format!(
+                "the command stays frozen until its log can be claimed, or --freeze-for ends: {} \
+                 (next: {})",
+                obstacle.message, obstacle.next
+            ));
+            self.manager
+                .set_status("the command is frozen, because its log is unusable");
+        }
+        self.history.thaw_obstacle = Some(obstacle);
     }
 
     pub(super) fn step_freeze(&mut self, input: FreezeInput) {

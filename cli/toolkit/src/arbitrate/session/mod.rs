@@ -11,7 +11,9 @@
 //! | `closed` | a disk that stays reserved after this node has stopped |
 //! | `command` | the command that runs while this node owns the disk |
 //! | `freeze` | freezing and thawing that command |
+//! | `hand_over` | an operator's request to give the disk to a named node |
 //! | `start` | prerequisites for starting |
+//! | `term_end` | what the log records about the end of the term |
 //!
 //! Invariants:
 //! * The loop never blocks. It prints through a thread, the keeper acts independently, and calls
@@ -24,21 +26,24 @@ mod actions;
 mod closed;
 mod command;
 mod freeze;
+mod hand_over;
 mod start;
+mod term_end;
 
 pub(super) use start::{block_signals, failure_from_start_error};
 
 use super::Args;
 use super::again::{self, Attempt};
+use super::command_record::CommandRecordFile;
 use super::event_text;
 use super::live_status::LiveStatus;
-use super::mount::Site;
 use super::outcome::FinalState;
 use super::printer::Printer;
 use super::quorum_log::{Claim, LogAccess, LogLocation, OwnedLog};
 use super::record::{Record, What};
 use super::setup::Setup;
-use super::signals::{PARKED_SIGNAL, Signals};
+use super::signals::{HAND_OVER_SIGNAL, PARKED_SIGNAL, Signals};
+use super::site::Site;
 use super::systemd::ServiceManager;
 use crate::common::Context;
 use crate::common::clock::{self, Moment, ms};
@@ -46,20 +51,22 @@ use crate::common::exit::{Exit, Failure};
 use crate::common::output::Output;
 use nix::poll::PollTimeout;
 use nix::sys::signal::Signal;
+use qlog::internal::Ending;
 use qlog::{ClaimError, OpenError};
 use quorum_arbiter::arbiter::{
     Arbiter, ArbiterEvent, ContendOptions, Notice, Scheduling, Settings, make_thread_urgent, now,
 };
+use quorum_arbiter::internal::hand_over::Successor;
 use quorum_arbiter::internal::presence::{Presence, PresenceFile, Program};
 use quorum_arbiter::keeper::{CommandUpdate, DEADLINE_EXPIRED_ERRNO, SupervisedCommand};
 use quorum_arbiter::log::{LogError, ParkError};
-use quorum_protocol::arbitration::{ClusterTag, Event, Mode};
+use quorum_protocol::arbitration::{ClusterTag, Event, KeyParts, Mode};
 use quorum_protocol::tenancy::internal::{Setup as TenancySetup, pause_after};
 use quorum_protocol::tenancy::{Input, LogPlace, Tenancy};
 use quorum_protocol::times::Times;
 use quorum_protocol::{Instant, Machine as _};
 use scsi::reservation::Reservation;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -80,6 +87,8 @@ enum Message {
     ArbiterExited,
     /// The process received a signal, usually a request to stop.
     Signal(Signal),
+    /// An operator has asked for a hand-over.
+    HandOver(Successor),
     /// A status report about the command.
     Command(CommandUpdate),
     /// The result of claiming the quorum log.
@@ -94,6 +103,8 @@ enum Message {
     Detached(io::Result<()>),
     /// The result of writing the hand-over mark to the log.
     Parked(Result<(), ParkError>),
+    /// The log is closed for a release, or has not responded in time.
+    LogClosed,
     /// The command of `--then` has exited.
     ThenExited(String),
     /// A finding from reading the log back.
@@ -117,8 +128,9 @@ struct Session<'a> {
     loss_grace: Duration,
     /// How long the timings allow for stopping.
     stop_time: Duration,
-    /// Where the mount is recorded.
+    /// Where the mount and the command are recorded.
     site: Site,
+    command_record: Option<CommandRecordFile>,
     /// Access to the quorum log, if one is configured.
     log: Option<LogAccess>,
     /// The log, once claimed.
@@ -132,6 +144,8 @@ struct Session<'a> {
     is_protected: bool,
     signals: &'a Arc<Signals>,
     signalled_at: Option<Instant>,
+    /// The node that an operator has named as the next owner.
+    successor: Successor,
     history: History,
 }
 
@@ -143,6 +157,14 @@ struct History {
     was_terminated: bool,
     /// Whether the command has exited without being stopped.
     has_exited_itself: bool,
+    /// When the command was reported gone.
+    exited_at: Option<Instant>,
+    /// What the first signal asked for.
+    requested_ending: Option<Ending>,
+    /// Why the log keeps a frozen command from being thawed.
+    thaw_obstacle: Option<Failure>,
+    /// The other nodes of this cluster that had a key when this node first read the disk's state.
+    registered_peers: BTreeSet<u8>,
     /// Whether the last claim of the log failed in a read or a write.
     has_claim_io_failed: bool,
     /// The reservation holder when this node last read the disk's state, if the disk reports a
@@ -197,6 +219,7 @@ pub(super) fn run(
         scheduling: Scheduling::default(),
         outlasts_pauses: args.freeze_for.is_some(),
         keeps_disk_closed: true,
+        announces_withdrawal: true,
     };
     let warning = closed::warning_for_mount(args, config.mode);
     let runtime_dir = setup.settings.runtime_dir.clone();
@@ -209,14 +232,19 @@ pub(super) fn run(
     let quiet = Output::new(context.global.json, context.global.color);
     let output = std::mem::replace(&mut context.output, quiet);
     let (shown, contends_again) = (Arc::clone(status), args.again);
+    let presence = move || Presence {
+        contends_again,
+        ..shown.presence()
+    };
+    let requests = inbox_tx.clone();
+    let hand_over = move |successor| {
+        let _loop_is_over = requests.send(Message::HandOver(successor));
+    };
     let mut session = Session {
         args,
         tenancy,
-        printer: Printer::start(output, began.monotonic_ns),
-        presence_file: PresenceFile::create(&runtime_dir, Program::Arbitrate, move || Presence {
-            contends_again,
-            ..shown.presence()
-        }),
+        printer: Printer::start(output, args.time_column(began.monotonic_ns)),
+        presence_file: PresenceFile::create(&runtime_dir, Program::Arbitrate, presence, hand_over),
         status,
         manager: ServiceManager::from_env(),
         cluster,
@@ -224,6 +252,7 @@ pub(super) fn run(
         loss_grace: setup.loss_grace,
         stop_time: times.stop_time,
         site: setup.site,
+        command_record: None,
         log: setup.log,
         claimed: None,
         claim_result: None,
@@ -232,6 +261,7 @@ pub(super) fn run(
         is_protected: true,
         signals,
         signalled_at: None,
+        successor: None,
         history: History::default(),
         inbox_tx,
         arbiter,
@@ -342,6 +372,7 @@ impl Session<'_> {
             Message::Notice(notice) => self.on_notice(&notice),
             Message::ArbiterExited => self.step(Input::ArbiterOver),
             Message::Signal(signal) => self.on_signal(signal),
+            Message::HandOver(successor) => self.on_hand_over_request(successor),
             Message::Command(fate) => self.on_command_report(fate),
             Message::Log(result) => self.on_claim_result(result),
             Message::Mounted(mounted) => self.on_mount_result(mounted),
@@ -361,6 +392,7 @@ impl Session<'_> {
                 let error = sent.err().map(|error| error.to_string());
                 self.step(Input::Marked { error, arrived });
             }
+            Message::LogClosed => self.arbiter.release(),
             Message::ThenExited(text) | Message::LogDamage(text) => {
                 self.print(What::Remark { text });
             }
@@ -380,7 +412,10 @@ impl Session<'_> {
         );
         match &notice.what {
             ArbiterEvent::Arbitration(event) => self.on_arbitration_event(event),
-            ArbiterEvent::SelfStopTimer { .. } => self.step(Input::Fenced),
+            ArbiterEvent::SelfStopTimer { .. } => {
+                self.history.thaw_obstacle = None;
+                self.step(Input::Fenced);
+            }
             ArbiterEvent::WatchdogFailed { why, .. } => self.history.watchdog = Some(why.clone()),
             ArbiterEvent::Serials(_)
             | ArbiterEvent::Unprivileged { .. }
@@ -416,6 +451,13 @@ impl Session<'_> {
                 self.step(Input::Defended { proved_at });
                 self.report_protection();
             }
+            Event::Found { registrations, .. } => {
+                let keys = registrations
+                    .iter()
+                    .filter_map(|it| KeyParts::decode(it.key));
+                let peers = keys.filter(|it| it.cluster == self.cluster && it.node.0 != self.node);
+                self.history.registered_peers = peers.map(|it| it.node.0).collect();
+            }
             Event::Lost { .. } => self.manager.set_status("another node holds the disk"),
             _ => {}
         }
@@ -444,9 +486,13 @@ impl Session<'_> {
             result,
             Err(LogError::Claim(_) | LogError::Open(OpenError::Read { .. }))
         );
+        self.history.thaw_obstacle.take_if(|_| result.is_ok());
         self.claim_result = Some(result.map(|claim| claim.log));
         self.step(input);
-        self.claim_result = None;
+        // `Tenancy` has left the error here if it will try again.
+        if let Some(Err(error)) = self.claim_result.take() {
+            self.report_thaw_obstacle(&error);
+        }
     }
 
     fn on_mount_result(&mut self, mounted: io::Result<String>) {
@@ -479,6 +525,12 @@ impl Session<'_> {
         self.print(What::Signal {
             name: signal.as_str().to_owned(),
         });
+        let ending = if signal == HAND_OVER_SIGNAL {
+            Ending::HandOver
+        } else {
+            Ending::Stopped
+        };
+        self.history.requested_ending.get_or_insert(ending);
         self.step(Input::AskedToStop);
     }
 
@@ -528,7 +580,9 @@ impl Session<'_> {
             no_preempt: self.args.no_preempt,
             wait_expired: tenancy.waited_out,
             holder: self.history.holder.as_ref(),
+            registered_peers: &self.history.registered_peers,
             last_error: self.history.last_error.as_deref(),
+            thaw_obstacle: self.history.thaw_obstacle.take(),
             forced_exit: tenancy.left,
             watchdog: self.history.watchdog.as_deref(),
             not_started: tenancy.not_started,

@@ -1,6 +1,7 @@
 //! `qctl log history`: shows who has owned a log, and in the full program what a cluster changed.
 
 pub(crate) mod report;
+mod term;
 
 use super::{failure, location};
 use crate::common::Context;
@@ -40,13 +41,18 @@ pub fn read_terms(path: &Path, context: &Context) -> Result<History, Failure> {
 /// `qctl log history`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
-Lists the last 20 terms, and how each began:
+Lists the last 20 terms, with the pauses that each survived, how it ended, and
+why it began:
   first       the log was new
-  hand-over   another node had handed the log over
-  takeover    another node had the log, and did not hand it over
-  restart     the same node had the previous term
-Times are those of each owner's clock. Version 0.1.4 and earlier record no
-terms and erase the list, which shows as a gap. For a cluster's log, the full
+  hand-over   another node was asked to stop or to hand over, or resigned
+  failover    another node's command had exited, or could not start
+  takeover    another node had the log, and did not record a clean stop
+  restart     the same node had the previous term, and stopped cleanly
+  recovery    the same node had the previous term, and did not
+  retime      `qctl log retime` had the log
+Times are those of each owner's clock, so a gap between two hosts' terms is
+only as exact as their clocks. As an owner, version 0.1.5 keeps only the start
+of each term, and earlier versions erase the list. For a cluster's log, the full
 program also lists the changes that are still in it, without any secret.
 
 It only reads, and works while another node owns the disk, except under a

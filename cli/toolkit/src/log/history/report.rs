@@ -1,11 +1,12 @@
 //! A log's history as JSON and as text.
 
 use super::DecodedChange;
+use super::term::Term;
 use crate::common::output::Report;
 use crate::common::table::{Column, Table};
 use crate::log::json::Place;
 use crate::log::location::Location;
-use qlog::internal::{self, History, TERMS_MAX};
+use qlog::internal::{History, TERMS_MAX};
 use qlog::{Epoch, Lsn};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -34,25 +35,14 @@ pub(crate) struct Document {
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Term {
-    first_epoch: u64,
-    /// Larger than the first if the owner claimed the log again, as after a failed write.
-    last_epoch: u64,
-    node: u32,
-    host: String,
-    /// The host's clock at the start, in RFC 3339, or null if it was out of range.
-    start: Option<String>,
-    #[schemars(extend("enum" = ["first", "hand-over", "takeover", "restart"]))]
-    began: &'static str,
-}
-
-#[derive(Serialize, JsonSchema)]
 struct Gap {
     first_epoch: u64,
     last_epoch: u64,
     /// Whether later terms have displaced these epochs. Otherwise they were not recorded or were
     /// erased, by version 0.1.4 or earlier or by a salvage.
     expired: bool,
+    /// Whether the first of these epochs is that of a salvage which has kept the earlier terms.
+    salvaged: bool,
 }
 
 #[derive(Default, Serialize, JsonSchema)]
@@ -91,27 +81,11 @@ impl Change {
     }
 }
 
-impl From<internal::Term> for Term {
-    fn from(term: internal::Term) -> Self {
-        Self {
-            first_epoch: term.first_epoch.0,
-            last_epoch: term.last_epoch.0,
-            node: term.claimant.node,
-            host: term.claimant.host,
-            start: format_time(term.claimant.wall_ms),
-            began: match term.beginning {
-                internal::Beginning::First => "first",
-                internal::Beginning::HandOver => "hand-over",
-                internal::Beginning::Takeover => "takeover",
-                internal::Beginning::Restart => "restart",
-            },
-        }
-    }
-}
-
 impl Document {
     pub(super) fn new(place: &Location, history: History, changes: Option<Changes>) -> Self {
-        let terms = Vec::from_iter(history.terms.into_iter().map(Term::from));
+        let recorded = &history.terms;
+        let terms = recorded.iter().enumerate();
+        let terms = Vec::from_iter(terms.map(|(index, it)| Term::new(it, &recorded[..index])));
         let starts = [1]
             .into_iter()
             .chain(terms.iter().map(|it| it.last_epoch + 1));
@@ -124,11 +98,14 @@ impl Document {
             first_epoch,
             last_epoch,
             expired: first_epoch == 1 && terms.len() == TERMS_MAX,
+            salvaged: (recorded.iter())
+                .any(|it| it.details.was_salvaged && it.last_epoch.0 + 1 == first_epoch),
         });
+        let gaps = gaps.collect();
         Self {
             place: Place::from(place),
             cluster: history.cluster.name,
-            gaps: gaps.collect(),
+            gaps,
             terms,
             last_node: (history.epoch > Epoch(0)).then_some(history.node),
             handed_over: history.is_parked,
@@ -152,19 +129,25 @@ impl Document {
         for gap in &self.gaps {
             let text = if gap.expired {
                 "earlier terms are no longer kept"
+            } else if gap.salvaged {
+                "the log was salvaged"
             } else {
                 "gap: version 0.1.4 or earlier, or a salvage, kept no terms"
             };
             rows.push(row(gap.first_epoch, gap.last_epoch, None, text));
         }
         for term in &self.terms {
-            let text = format!("node {} on {}: {}", term.node, term.host, term.began);
+            let (first, last) = (term.first_epoch, term.last_epoch);
             rows.push(row(
-                term.first_epoch,
-                term.last_epoch,
+                first,
+                last,
                 term.start.as_deref(),
-                &text,
+                &term.describe_start(),
             ));
+            rows.extend(
+                term.describe_pauses()
+                    .map(|text| row(first, last, None, &text)),
+            );
         }
         for change in self.changes.iter().flat_map(|it| &it.latest) {
             let Change { author, text, .. } = change;
@@ -179,6 +162,10 @@ impl Document {
                 change.time.as_deref(),
                 &text,
             ));
+        }
+        for term in &self.terms {
+            let (last, time) = (term.last_epoch, term.end.as_deref());
+            rows.extend(term.describe_end().map(|text| row(last, last, time, &text)));
         }
         rows.sort_by_key(|(epoch, _)| *epoch);
         rows
@@ -205,10 +192,13 @@ impl Report for Document {
         }
         table.write(page)?;
         let has = if self.handed_over { "has" } else { "has not" };
-        writeln!(
-            page,
-            "\nthe last owner, node {node}, {has} handed the log over"
-        )?;
+        match node {
+            0 => writeln!(page, "\nno node has owned this log since it was salvaged")?,
+            _ => writeln!(
+                page,
+                "\nthe last owner, node {node}, {has} handed the log over"
+            )?,
+        }
         let Some(changes) = &self.changes else {
             return writeln!(page, "only the full program decodes a cluster's changes");
         };
@@ -238,7 +228,7 @@ impl Report for Document {
     }
 }
 
-fn format_time(wall_ms: u64) -> Option<String> {
+pub(super) fn format_time(wall_ms: u64) -> Option<String> {
     let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(wall_ms) * 1_000_000).ok()?;
     let format =
         format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");

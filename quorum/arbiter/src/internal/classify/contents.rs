@@ -22,6 +22,8 @@ const SUPERBLOCKS_BYTES: usize = 32 << 10;
 const SAMPLE_BYTES: usize = 4096;
 /// The offsets in MiB that are sampled. sanlock aligns its areas to one of these sizes.
 const SAMPLED_MIB: [usize; 4] = [1, 2, 4, 8];
+/// The number of MiB at the start of a volume in which the formats of several hosts are searched.
+pub const SEARCHED_MIB: usize = SAMPLED_MIB[SAMPLED_MIB.len() - 1] + 1;
 
 /// A format that was recognised.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

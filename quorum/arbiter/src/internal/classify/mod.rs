@@ -8,5 +8,5 @@ mod keys;
 mod partitions;
 mod source;
 
-pub use contents::{Content, Contents, first_data};
+pub use contents::{Content, Contents, SEARCHED_MIB, first_data};
 pub use keys::{DATA_DISK_MAGIC, FENCE_AGENT_MAGIC, KeyFormat, POWER_CYCLE_MARK_PREFIX};

@@ -322,15 +322,31 @@ impl Persistent {
         registering.sent_before_exhaustion = self.paths.own_keys();
         registering.sent_before_exhaustion.extend(&registering.sent);
         if registering.exhausted >= REFUSED_GUESS_PASSES_MAX {
-            self.refuse(Refused::CannotRegister(
-                "the nexus is registered with an unknown key; another machine may have the same \
-                 initiator name or host ID"
-                    .into(),
-            ));
+            self.refuse(Refused::CannotRegister(self.explain_unknown_key()));
         } else {
             self.paths.allow_all_guesses(path);
             self.retry_later_with_reason("all candidate keys for the nexus were refused");
         }
+    }
+
+    /// Explains a nexus that has none of this node's keys, and so probably one of a peer's.
+    fn explain_unknown_key(&self) -> String {
+        const SHARED_NAME: &str = "another machine has the same initiator name or host ID";
+        let registrations = self.seen.iter().flat_map(|state| &state.registrations);
+        let peers = registrations.filter_map(|one| match self.owner_of(one.key) {
+            KeyOwner::Peer(node) => Some(node.0),
+            KeyOwner::OwnNode | KeyOwner::Foreign => None,
+        });
+        let peers = Vec::from_iter(BTreeSet::from_iter(peers).iter().map(u8::to_string));
+        if peers.is_empty() {
+            return format!("the nexus is registered with an unknown key; perhaps {SHARED_NAME}");
+        }
+        format!(
+            "the nexus still has a key of node {}, but this is node {}; either this host's node \
+             number has changed, or {SHARED_NAME}",
+            peers.join(" or "),
+            self.dispatch.config.node.0
+        )
     }
 
     /// Abandons the registration. The failure may be temporary, so a waiting contender retries.

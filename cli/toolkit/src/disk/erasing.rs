@@ -1,0 +1,55 @@
+//! Explains how to erase the signature of other cluster software. `wipefs` knows neither SBD's nor
+//! sanlock's, and sanlock repeats its own in every lease.
+
+use crate::common::words::quoted;
+use crate::log::unit::is_unit_name;
+use quorum_arbiter::internal::classify::{Content, SEARCHED_MIB};
+use std::path::Path;
+
+/// Returns the next step after `disk` was refused for `content`.
+pub(crate) fn advice(disk: &str, content: Content) -> String {
+    let name = quoted(disk);
+    let zero = |device: &str| {
+        format!("dd if=/dev/zero of={device} bs=1M count={SEARCHED_MIB} conv=notrunc,fsync")
+    };
+    let (what, command) = match content.partition {
+        _ if is_unit_name(Path::new(disk)) => (
+            "overwrite the whole disk with an empty log".to_owned(),
+            format!("qctl log create {name} --yes --accept-shared-content"),
+        ),
+        Some(number) => (
+            format!("zero the start of partition {number}, whose device `lsblk -p {name}` shows"),
+            zero("PARTITION"),
+        ),
+        None => ("zero the start of the disk".to_owned(), zero(&name)),
+    };
+    format!(
+        "choose another disk. If no host uses this content any more, pass \
+         --accept-shared-content, or {what}:\n{command}"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::advice;
+    use qlog::storage::FileStorage;
+    use quorum_arbiter::internal::classify::Contents;
+    use std::os::unix::fs::FileExt as _;
+
+    #[test]
+    fn command_for_a_device_erases_every_lease_that_is_searched_for() {
+        let path = std::env::temp_dir().join(format!("qctl-erasing-{}", std::process::id()));
+        let file = std::fs::File::create(&path).unwrap();
+        file.set_len(16 << 20).unwrap();
+        for mib in 0..16 {
+            file.write_all_at(b"\x10\x20\x15\x06", mib << 20).unwrap();
+        }
+        let shared = || Contents::of_storage(&FileStorage::open(&path).unwrap()).shared();
+        let advice = advice(path.to_str().unwrap(), shared().unwrap());
+        let mut shell = std::process::Command::new("sh");
+        let erased = shell.args(["-c", advice.lines().last().unwrap()]).output();
+        let left = shared();
+        std::fs::remove_file(&path).unwrap();
+        assert_eq!(left, None, "{erased:?}");
+    }
+}
