@@ -68,6 +68,13 @@ impl<T: Send + 'static> Attempt<T> {
         }
     }
 
+    /// Returns whether the step has already ended with an error.
+    #[cfg(feature = "initiator")]
+    pub(crate) fn has_failed(&mut self) -> bool {
+        self.wait_until(Instant::now());
+        matches!(self.result, Some(Err(_)))
+    }
+
     fn wait_until(&mut self, deadline: Instant) {
         if self.result.is_some() {
             return;
@@ -90,8 +97,8 @@ pub(crate) enum Progress<T> {
     Running(Attempt<T>),
 }
 
-/// Waits up to `bound` for attempts that this thread has started. With [`Wait::ForOnePath`], the
-/// wait ends [`STRAGGLER_WAIT`] after the first result that `suffices`.
+/// Waits up to `bound` for attempts that this thread has started. `wait` says when the wait ends
+/// after the first result that `suffices`.
 pub(crate) fn gather<T: Send + 'static>(
     mut attempts: Vec<Attempt<T>>,
     bound: Duration,
@@ -99,12 +106,18 @@ pub(crate) fn gather<T: Send + 'static>(
     suffices: impl Fn(&T) -> bool,
 ) -> Vec<Progress<T>> {
     let mut deadline = Instant::now() + bound;
+    let grace = match wait {
+        Wait::ForAllPaths => bound,
+        Wait::ForOnePath => STRAGGLER_WAIT,
+        #[cfg(feature = "initiator")]
+        Wait::ForAnyPath => Duration::ZERO,
+    };
     loop {
         let now = Instant::now();
         for attempt in &mut attempts {
             attempt.wait_until(now);
-            if wait == Wait::ForOnePath && matches!(&attempt.result, Some(Ok(it)) if suffices(it)) {
-                deadline = deadline.min(now + STRAGGLER_WAIT);
+            if matches!(&attempt.result, Some(Ok(it)) if suffices(it)) {
+                deadline = deadline.min(now + grace);
             }
         }
         if now >= deadline || attempts.iter().all(|one| one.result.is_some()) {

@@ -114,6 +114,8 @@ pub(super) struct Nexus {
     pub(super) background: Option<BackgroundLogin>,
     /// How long a session is kept although its target seems dead.
     pub(super) patience: Duration,
+    /// The time limit for the TCP handshake, if it is shorter than that of the login.
+    pub(super) connect_timeout: Option<Duration>,
 }
 
 /// A write that got no response.
@@ -307,6 +309,7 @@ impl Nexus {
             target_port: None,
             background: None,
             patience: Duration::ZERO,
+            connect_timeout: None,
         }
     }
 
@@ -333,6 +336,7 @@ impl Nexus {
             &self.options,
             &self.addresses,
             &mut self.only_algorithm,
+            self.connect_timeout.take(),
             deadline,
             is_wanted,
         )?);

@@ -14,6 +14,7 @@ use super::connection::{Connection, LinkError, resolve};
 use super::device::{ConnectError, Options};
 use super::login::{Identity, Login, LoginError, Step};
 use super::os;
+use super::reconnect::SessionToken;
 use super::session::{Event, Session};
 use super::url::Portal;
 use crate::iscsi::chap::Algorithm;
@@ -35,6 +36,8 @@ pub(super) struct Link {
     pub(super) session: Session,
     /// Whether the target has announced that it will close the session.
     pub(super) ending: bool,
+    /// Counts this session among those of its disk, if the disk has other paths.
+    pub(super) token: Option<SessionToken>,
     /// Number of keep-alive checks that have found the last ping unanswered.
     unanswered_checks: u32,
     /// When the target first seemed dead, if it has not recovered.
@@ -64,13 +67,17 @@ impl Link {
         options: &Options,
         addresses: &[SocketAddr],
         only: &mut Option<Algorithm>,
+        connect_timeout: Option<Duration>,
         deadline: Instant,
         is_wanted: &dyn Fn() -> bool,
     ) -> Result<Self, ConnectError> {
         let mut addresses = addresses.to_vec();
         let mut redirects = 0;
         loop {
-            match Self::log_in(options, &addresses, *only, deadline, is_wanted) {
+            let connect_by =
+                connect_timeout.map_or(deadline, |it| deadline.min(Instant::now() + it));
+            let connection = Connection::open(&addresses, connect_by)?;
+            match Self::log_in(options, connection, *only, deadline, is_wanted) {
                 Ok(link) => return Ok(link),
                 Err(AttemptError::Moved(_)) if redirects == REDIRECTS_MAX => {
                     let why = format!("too many redirects ({redirects})");
@@ -90,17 +97,16 @@ impl Link {
         }
     }
 
-    /// Makes one login attempt at these addresses.
+    /// Makes one login attempt on a new connection.
     fn log_in(
         options: &Options,
-        addresses: &[SocketAddr],
+        mut connection: Connection,
         only: Option<Algorithm>,
         deadline: Instant,
         is_wanted: &dyn Fn() -> bool,
     ) -> Result<Self, AttemptError> {
         let challenge =
             os::random().map_err(|error| ConnectError::Connection(error.to_string()))?;
-        let mut connection = Connection::open(addresses, deadline)?;
         let identity = Identity {
             initiator: options.initiator.clone(),
             isid: options.isid,
@@ -144,6 +150,7 @@ impl Link {
                         connection,
                         session: Session::new(&logged_in, options.lun),
                         ending: false,
+                        token: None,
                         unanswered_checks: 0,
                         unresponsive_since: None,
                     });

@@ -4,7 +4,8 @@
 //! * If the unit's world-wide name is known, a session is used only after it has reported that name.
 //! * A nexus has at most one login in progress, because each would end the other's session.
 //! * A path of a disk with other paths logs in on a thread. Commands wait for that only briefly,
-//!   and not at all once the portal has proved slow.
+//!   and not at all if the portal has proved slow and another path has a session.
+//! * While no path has a session, an earlier login's failure does not fail a command.
 
 #![expect(
     clippy::disallowed_methods,
@@ -16,27 +17,51 @@ use super::identify::{Connected, Detail, Login};
 use crate::device::DeviceError;
 use crate::disk::attempt::{Attempt, Progress, STRAGGLER_WAIT};
 use crate::reservation::Unsent;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 /// Minimum time limit of a login on a thread. With a longer one, TCP's backoff would delay the use
 /// of a path that has returned.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The number of sessions on all paths of one disk.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SessionCount(Arc<()>);
+
+/// Adds one to a [`SessionCount`] for as long as it exists.
+pub(super) type SessionToken = Weak<()>;
+
+impl SessionCount {
+    fn token(&self) -> SessionToken {
+        Arc::downgrade(&self.0)
+    }
+
+    fn is_zero(&self) -> bool {
+        Arc::weak_count(&self.0) == 0
+    }
+}
+
 /// The logins of a path whose callers can use another path in the meantime.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct BackgroundLogin {
     attempt: Option<Attempt<Connected>>,
     /// Whether a caller has waited in vain since the last session began.
     is_slow: bool,
+    sessions: SessionCount,
 }
 
 impl BackgroundLogin {
-    /// Continues a login that was too slow for the opening of the disk.
-    pub(super) const fn continuing(attempt: Attempt<Connected>) -> Self {
+    pub(super) const fn new(sessions: SessionCount) -> Self {
         Self {
-            attempt: Some(attempt),
-            is_slow: true,
+            attempt: None,
+            is_slow: false,
+            sessions,
         }
+    }
+
+    /// Continues a login that was too slow for its caller.
+    pub(super) fn continue_with(&mut self, attempt: Attempt<Connected>) {
+        (self.attempt, self.is_slow) = (Some(attempt), true);
     }
 }
 
@@ -61,16 +86,23 @@ impl Nexus {
             self.loss_unreported = true;
             return Ok(());
         }
-        let login = Login::new(self.unconnected_copy(), None);
+        let mut copy = self.unconnected_copy();
         let Some(background) = &mut self.background else {
-            let connected = login.run(Detail::Name, left, &|| true);
+            let connected = Login::new(copy, None).run(Detail::Name, left, &|| true);
             return self.adopt(connected.map_err(|error| error.to_string())?);
         };
+        let timeout = left.max(LOGIN_TIMEOUT);
+        if background.sessions.is_zero() {
+            // The caller has no other path, and the outage may be over. Neither an old failure nor
+            // TCP's backoff may hide that for longer than on a disk with one path.
+            background.attempt.take_if(Attempt::has_failed);
+            copy.connect_timeout = Some(left.max(STRAGGLER_WAIT));
+        }
         background
             .attempt
-            .get_or_insert_with(|| login.start(Detail::Name, left.max(LOGIN_TIMEOUT)));
+            .get_or_insert_with(|| Login::new(copy, None).start(Detail::Name, timeout));
         // Reply before the caller's timeout, so that it learns that nothing was sent.
-        let patience = if background.is_slow {
+        let patience = if background.is_slow && !background.sessions.is_zero() {
             Duration::ZERO
         } else {
             STRAGGLER_WAIT.min(left / 2)
@@ -86,7 +118,7 @@ impl Nexus {
         match background.attempt.take().map(|one| one.finish(deadline)) {
             None => Ok(()),
             Some(Progress::Running(attempt)) => {
-                *background = BackgroundLogin::continuing(attempt);
+                background.continue_with(attempt);
                 Err("the portal has not responded yet".to_owned())
             }
             Some(Progress::Done(Err(error))) => Err(error.to_string()),
@@ -111,6 +143,14 @@ impl Nexus {
             patience: self.patience,
             ..*nexus
         };
+        self.count_session();
         Ok(())
+    }
+
+    /// Lets the other paths know about the current session.
+    pub(super) fn count_session(&mut self) {
+        if let (Some(link), Some(background)) = (&mut self.link, &self.background) {
+            link.token = Some(background.sessions.token());
+        }
     }
 }

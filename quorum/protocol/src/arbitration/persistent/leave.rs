@@ -15,6 +15,8 @@
 //! holder, or that the owner's key is gone for a reason other than a power loss. In both cases the
 //! owner has lost the disk without noticing. Its remaining registrations are removed regardless.
 //!
+//! An owner may first wait for its `successor`, and a challenger may announce its `withdrawal`.
+//!
 //! Invariants:
 //! * The disk is released only at an operator's request, or by an owner that retook it after a
 //!   power loss and found another node's epoch. A RELEASE unprotects the disk, so a previous
@@ -37,7 +39,9 @@
 use super::super::guards::Guard;
 use super::super::internal::InternalGuard;
 use super::super::term::Term;
+use super::successor::SuccessorWait;
 use super::win::TakeMethod;
+use super::withdrawal::Announcement;
 use super::{
     Answer, CommandSequence, Event, Instant, Key, PathId, Persistent, PersistentState, Phase,
     Refused, Reservation, Stopped, Verb, normalize_instant,
@@ -130,23 +134,39 @@ impl AfterLeaving {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Leaving {
-    after: AfterLeaving,
+    pub(super) after: AfterLeaving,
     /// The period of ownership that is ending. It is kept until a read shows whether this node
     /// still held the disk.
     term: Option<Term>,
     /// Every key that may be ours.
-    keys: Vec<Key>,
+    pub(super) keys: Vec<Key>,
     released: Vec<PathId>,
     moved: bool,
     /// Paths that have finished unregistering, successfully or not.
     unregistered: Vec<PathId>,
     /// The path of each unregister that was sent.
     sent: Vec<PathId>,
+    pub(super) successor_wait: Option<SuccessorWait>,
+    pub(super) announcement: Option<Announcement>,
 }
 
 impl Leaving {
-    pub(super) fn request_stop(&mut self) {
+    pub(super) const fn contends_again(&self) -> bool {
+        matches!(self.after, AfterLeaving::Rest(_))
+    }
+
+    pub(super) fn request_stop(&mut self, announces: bool) {
+        if announces && matches!(self.after, AfterLeaving::Rest(_)) {
+            self.announcement = Some(Announcement::AfterCleanup);
+        }
         self.after.request_stop();
+    }
+
+    /// Adds a key that is about to be registered, so that every path may need unregistering again.
+    pub(super) fn add_key(&mut self, key: Key) {
+        self.keys.push(key);
+        self.unregistered.clear();
+        self.sent.clear();
     }
 
     pub(super) fn normalize(&mut self, now: Instant) {
@@ -155,6 +175,12 @@ impl Leaving {
         }
         if let Some(term) = &mut self.term {
             term.normalize(now);
+        }
+        if let Some(wait) = &mut self.successor_wait {
+            wait.until = normalize_instant(wait.until, now);
+        }
+        if let Some(Announcement::Sent { until, .. }) = &mut self.announcement {
+            *until = normalize_instant(*until, now);
         }
     }
 }
@@ -173,7 +199,13 @@ impl Persistent {
     pub(super) fn leave(&mut self, after: AfterLeaving) {
         let keys = self.paths.own_keys();
         let stay = after.is_lost_race() && !self.dispatch.is_enabled(Guard::LoserUnregisters);
-        let nothing = keys.is_empty() || stay;
+        let gives_up = matches!(
+            after,
+            AfterLeaving::Stop(Stopped::Released { .. } | Stopped::Parked)
+        );
+        let successor_wait = self.new_successor_wait().filter(|_| gives_up);
+        let announcement = self.new_announcement(&after);
+        let nothing = keys.is_empty() && announcement.is_none() || stay;
         let term = self
             .term()
             .filter(|_| matches!(after, AfterLeaving::Stop(Stopped::Released { .. })))
@@ -188,6 +220,8 @@ impl Persistent {
             moved: false,
             unregistered: Vec::new(),
             sent: Vec::new(),
+            successor_wait,
+            announcement,
         });
         if nothing {
             self.finish_leaving(true);
@@ -222,6 +256,9 @@ impl Persistent {
 
     pub(super) fn on_state_while_leaving(&mut self, path: PathId, state: &PersistentState) {
         self.validate_term(state);
+        if self.wait_for_successor(state) || self.announce_withdrawal(path, state) {
+            return;
+        }
         let Phase::Leaving(leaving) = &self.phase else {
             return;
         };
@@ -365,7 +402,7 @@ impl Persistent {
         if self.dispatch.is_enabled(Guard::UnsettledLeaveIsNoWin) {
             self.key_may_vanish |= matches!(answer, Answer::OutcomeUnknown(_));
         }
-        if matches!(verb, Verb::Register { .. }) && !again {
+        if matches!(verb, Verb::Register { new: None, .. }) && !again {
             leaving.unregistered.push(path);
         }
         self.read_state();

@@ -26,6 +26,7 @@
 //! * [`pause`] lets a term outlast a pause of the disk, if its key cannot return ([`returning_key`]);
 //! * [`power_loss`] retakes the disk;
 //! * [`leave`] removes this node's registrations and reservation;
+//! * [`successor`] steers the disk to a named node, and [`withdrawal`] reports a challenger's stop;
 //! * [`paths`] tracks each path's registration;
 //! * [`verdict`] interprets the disk's state;
 //! * [`removals`] verifies that removed keys are gone;
@@ -60,9 +61,13 @@ mod register;
 mod removals;
 mod responses;
 mod returning_key;
+mod successor;
 mod twins;
 mod verdict;
 mod win;
+mod withdrawal;
+
+pub use successor::is_mark_for;
 
 use super::dispatch::{CommandSequence, Dispatch, NORMALIZED_NOW, failure_text, normalize_instant};
 use super::guards::Guard;
@@ -73,6 +78,7 @@ use super::{
     CommandId, Event, Guards, Input, Output, PathId, Refused, Stage, Status, Stopped, Succession,
 };
 use crate::Instant;
+use crate::ids::NodeNumber;
 use challenge::Challenge;
 use defence::Owning;
 use leave::{AfterLeaving, Leaving};
@@ -154,6 +160,10 @@ pub(crate) struct Persistent {
     /// Whether the host may still have writes from an earlier term.
     has_old_writes: bool,
     closure: leave::Closure,
+    /// The node that should get the disk when this owner gives it up.
+    successor: Option<NodeNumber>,
+    /// See [`Setup::announces_withdrawal`].
+    announces_withdrawal: bool,
     /// See [`Setup::former_keys`].
     former_keys: Vec<Key>,
     /// This node's key and the holder's, in the last take whose outcome is unknown.
@@ -197,6 +207,7 @@ impl Persistent {
             marks,
             outlasts_pauses,
             keeps_disk_closed,
+            announces_withdrawal,
             former_keys,
             shortens_hand_over,
             guards,
@@ -237,6 +248,8 @@ impl Persistent {
             canary_defence: canary_defence::CanaryDefence::default(),
             has_old_writes,
             closure: leave::Closure::new(keeps_disk_closed),
+            successor: None,
+            announces_withdrawal,
             former_keys,
             unanswered_take: None,
             guards,
@@ -573,6 +586,9 @@ impl Persistent {
     }
 
     fn retry_later_with_reason(&mut self, why: &str) {
+        if self.skip_lone_announcement() {
+            return;
+        }
         self.sequence.failures += 1;
         let retaking = self.term().is_some();
         if self.sequence.failures >= FAILURES_MAX && !retaking {
@@ -584,6 +600,21 @@ impl Persistent {
     }
 
     fn resume(&mut self) {
+        // A waiting node must notice the end of an outage, and a read changes nothing.
+        let is_waiting = match &self.phase {
+            Phase::Probing => self.dispatch.config.policy.wait,
+            Phase::Leaving(leaving) => leaving.contends_again(),
+            Phase::Idle
+            | Phase::Registering(_)
+            | Phase::Challenge(_)
+            | Phase::Win(_)
+            | Phase::Owning(_)
+            | Phase::Resting { .. }
+            | Phase::Stopped(_) => false,
+        };
+        if is_waiting && self.paths.usable().is_empty() {
+            self.paths.clear_failures();
+        }
         match &self.phase {
             Phase::Probing => self.read(Verb::ReadCapabilities),
             Phase::Challenge(challenge) if challenge.checks_aptpl() => {
@@ -650,20 +681,25 @@ impl Persistent {
 
     // -------------------------------------------------------------- requests
 
-    /// Stops after a hand-over, without sending any further command. A hand-over cannot be undone
-    /// once the write of its marker was sent, even if that write failed. The next owner removes
-    /// this node's registration.
+    /// Stops after a hand-over, without any further command unless a successor is named. A
+    /// hand-over cannot be undone once the write of its marker was sent, even if that write failed.
+    /// The next owner removes this node's registration.
     fn park(&mut self) {
-        if !matches!(self.phase, Phase::Stopped(_)) {
+        if self.new_successor_wait().is_some() {
+            self.leave(AfterLeaving::Stop(Stopped::Parked));
+        } else if !matches!(self.phase, Phase::Stopped(_)) {
             self.stop(Stopped::Parked);
         }
     }
 
     fn release(&mut self) {
+        let withdrawn = AfterLeaving::Stop(Stopped::Withdrawn);
+        let announces = self.new_announcement(&withdrawn).is_some();
         match &mut self.phase {
             Phase::Stopped(_) => {}
+            Phase::Resting { .. } if announces => self.leave(withdrawn),
             Phase::Idle | Phase::Resting { .. } => self.stop(Stopped::Withdrawn),
-            Phase::Leaving(leaving) => leaving.request_stop(),
+            Phase::Leaving(leaving) => leaving.request_stop(announces),
             // An unreserved disk would admit the lost write.
             Phase::Owning(_) | Phase::Registering(_) | Phase::Win(_)
                 if self.paths.has_lost_write() =>

@@ -7,8 +7,8 @@
 //! Invariants:
 //! * The guesses are updated before a REGISTER is sent, so they include the path's actual key
 //!   whatever the outcome.
-//! * A failed path is not used until the next challenge, until the driver reports it up, or until
-//!   an owner retries it a few rounds later.
+//! * A failed path is not used until the next challenge, until the driver reports it up, until an
+//!   owner retries it a few rounds later, or until a waiting node has no other path.
 //! * A path that lost a command is avoided while another is usable, so that a hung path delays
 //!   nothing.
 //! * A path on which a change conflicted is suspect. Changes use another path until a REGISTER
