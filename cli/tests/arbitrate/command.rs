@@ -194,29 +194,99 @@ fn parent(pid: i32) -> i32 {
     parent.parse().unwrap()
 }
 
+/// Kills an owner together with its keeper, and returns a process of the command that survives.
+fn leave_orphan(world: &World, options: &[&str]) -> i32 {
+    let mut qctl = world.start(1, options, &["sh", "-c", &process_tree_script(world)]);
+    qctl.until("command-started");
+    let (child, deep) = (
+        world.wait_for_number_in_file("child"),
+        world.wait_for_number_in_file("deep"),
+    );
+    let keeper = parent(child);
+    // Suspend qctl, so that it cannot kill the processes that the keeper leaves behind.
+    qctl.signal(Signal::SIGSTOP);
+    kill(Pid::from_raw(keeper), Signal::SIGKILL).unwrap();
+    until_dead(child);
+    qctl.signal(Signal::SIGKILL);
+    qctl.process.wait().unwrap();
+    assert!(is_alive(deep));
+    deep
+}
+
+/// Returns the record of the command's cgroup, if this host allows one.
+fn command_record(world: &World) -> Option<std::path::PathBuf> {
+    let mut entries = std::fs::read_dir(world.file("run")).unwrap().flatten();
+    let record = entries.find(|it| it.file_name().to_string_lossy().starts_with("command+"));
+    record.map(|entry| entry.path())
+}
+
 #[test]
-fn orphaned_descendant_keeps_the_nexus_locked() {
+fn killing_what_matches_qctl_spares_the_keeper_which_ends_the_command() {
+    for options in [&[][..], &["--freeze-for=1m"]] {
+        retry_if_late(|| {
+            let world = World::new();
+            let script = process_tree_script(&world);
+            let mut qctl = world.start(1, options, &["sh", "-c", &script, "/etc/qctl/db.conf"]);
+            qctl.until("command-started");
+            let keeper = parent(world.wait_for_number_in_file("child"));
+            let deep = world.wait_for_number_in_file("deep");
+            let shown = |name| std::fs::read_to_string(format!("/proc/{keeper}/{name}")).unwrap();
+            let names = shown("cmdline") + &shown("comm");
+            qctl.signal(Signal::SIGKILL);
+            until_dead(deep);
+            assert!(!names.contains("qctl"), "{names:?}");
+        });
+    }
+}
+
+#[test]
+fn next_start_ends_what_its_predecessor_has_left() {
+    for options in [&[][..], &["--freeze-for=1m"]] {
+        retry_if_late(|| {
+            let world = World::new();
+            let deep = leave_orphan(&world, options);
+            if command_record(&world).is_none() {
+                kill(Pid::from_raw(deep), Signal::SIGKILL).unwrap();
+                return test_support::skip("it needs cgroup2");
+            }
+            let (code, printed) = world.start(1, options, &["true"]).wait_for_exit();
+            until_dead(deep);
+            assert_eq!(code, Some(0), "{printed}");
+            assert_eq!(command_record(&world), None);
+        });
+    }
+}
+
+#[test]
+fn second_start_leaves_the_command_of_a_running_owner_alone() {
     retry_if_late(|| {
         let world = World::new();
-        let mut qctl = world.start(1, &[], &["sh", "-c", &process_tree_script(&world)]);
-        qctl.until("command-started");
-        let (child, deep) = (
-            world.wait_for_number_in_file("child"),
-            world.wait_for_number_in_file("deep"),
-        );
-        let keeper = parent(child);
-        // Suspend qctl, so that it cannot kill the processes that the keeper leaves behind.
-        qctl.signal(Signal::SIGSTOP);
-        kill(Pid::from_raw(keeper), Signal::SIGKILL).unwrap();
-        until_dead(child);
-        qctl.signal(Signal::SIGKILL);
-        qctl.process.wait().unwrap();
-        assert!(is_alive(deep));
+        let mut owner = world.start(1, &[], &["sh", "-c", &process_tree_script(&world)]);
+        owner.until("command-started");
+        assert_eq!(world.start(1, &[], &["true"]).wait_for_exit().0, Some(24));
+        owner.signal(Signal::SIGTERM);
+        assert_eq!(owner.wait_for_exit().0, Some(128 + 15));
+    });
+}
+
+#[test]
+fn unrecorded_orphan_keeps_the_nexus_locked() {
+    retry_if_late(|| {
+        let world = World::new();
+        let deep = leave_orphan(&world, &[]);
+        let record = command_record(&world).map(|path| (std::fs::read(&path).unwrap(), path));
+        if let Some((_, path)) = &record {
+            std::fs::remove_file(path).unwrap();
+        }
         let (code, printed) = world.start(1, &[], &[]).wait_for_exit();
         test_support::assert_safe!(code == Some(24), "the nexus was not locked: {printed}");
         assert!(printed.contains("fuser"), "{printed}");
         kill(Pid::from_raw(deep), Signal::SIGKILL).unwrap();
         until_dead(deep);
+        // The next start removes the empty cgroup.
+        if let Some((bytes, path)) = record {
+            std::fs::write(path, bytes).unwrap();
+        }
         let mut next = world.start(1, &["--wait"], &[]);
         next.until("owner");
     });

@@ -276,8 +276,8 @@ fn runtime_files(world: &World, prefix: &str) -> Vec<PathBuf> {
     wanted.map(|entry| entry.path()).collect()
 }
 
-fn edit_record(world: &World, edit: impl FnOnce(&mut Value)) {
-    let path = runtime_files(world, "mount+").pop().unwrap();
+fn edit_record(world: &World, prefix: &str, edit: impl FnOnce(&mut Value)) {
+    let path = runtime_files(world, prefix).pop().unwrap();
     let mut record = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
     edit(&mut record);
     std::fs::write(path, record.to_string()).unwrap();
@@ -348,15 +348,18 @@ fn next_start_ends_the_old_command_but_only_in_the_recorded_cgroup() {
         let Some(orphan) = leave_orphan(world, volume) else {
             return test_support::skip("it needs cgroup2");
         };
-        let mut id = Value::from(0);
-        edit_record(world, |it| std::mem::swap(&mut it["cgroup"]["id"], &mut id));
+        let mut record = (PathBuf::new(), Value::Null);
+        edit_record(world, "command+", |it| {
+            record = (runtime_files(world, "command+").remove(0), it.clone());
+            it["cgroup_id"] = 0.into();
+        });
         let (code, printed) = start_again(world, volume);
         assert_safe!(is_alive(orphan), "a process of another cgroup was killed");
         // The process holds the lock of the nexus.
         assert_eq!(code, Some(24), "{printed}");
         assert_is_left_alone(volume);
 
-        edit_record(world, |it| it["cgroup"]["id"] = id);
+        std::fs::write(record.0, record.1.to_string()).unwrap();
         let mut next = start(world, volume);
         until_dead(orphan);
         next.signal(Signal::SIGTERM);
@@ -396,12 +399,12 @@ fn next_start_leaves_a_mount_alone_that_is_not_the_recorded_one() {
         &mount_by_hand,
         &|world, volume| {
             // Older kernels have no unique IDs.
-            edit_record(world, |it| it["mount"]["unique_id"] = Value::Null);
+            edit_record(world, "mount+", |it| it["mount"]["unique_id"] = Value::Null);
             mount_by_hand(world, volume);
         },
-        &|world, _| edit_record(world, |it| it["boot"] = "another".into()),
-        &|world, _| edit_record(world, |it| it["mount"]["id"] = 0.into()),
-        &|world, _| edit_record(world, |it| *it = "no record".into()),
+        &|world, _| edit_record(world, "mount+", |it| it["boot"] = "another".into()),
+        &|world, _| edit_record(world, "mount+", |it| it["mount"]["id"] = 0.into()),
+        &|world, _| edit_record(world, "mount+", |it| *it = "no record".into()),
     ];
     with_volume(|world, volume| {
         for change in changes {

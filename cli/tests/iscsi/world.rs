@@ -100,7 +100,7 @@ impl Disk {
         }
     }
 
-    /// Starts Debian's tgt without root, on a port that was just free.
+    /// Starts Debian's tgt without root, on a port that was just free. It has LUNs 1 and 2.
     fn serve_with_tgt() -> Self {
         let hosts = Hosts::new();
         let port = TcpListener::bind("127.0.0.1:0")
@@ -108,11 +108,6 @@ impl Disk {
             .local_addr()
             .unwrap()
             .port();
-        let image = hosts.file("disk");
-        std::fs::File::create(&image)
-            .unwrap()
-            .set_len(8 << 20)
-            .unwrap();
         let mut tgtd = Command::new("tgtd");
         tgtd.args(["-f", "-C", "0", "--iscsi"])
             .arg(format!("portal=127.0.0.1:{port}"))
@@ -134,11 +129,13 @@ impl Disk {
         until("tgtd to listen", || {
             admin(&format!("--op new --mode target --tid 1 -T {name}")).then_some(())
         });
-        let unit = format!(
-            "--op new --mode logicalunit --tid 1 --lun 1 -b {}",
-            image.display()
-        );
-        assert!(admin(&unit));
+        for lun in [1, 2] {
+            let image = hosts.file(&format!("lun-{lun}"));
+            let file = std::fs::File::create(&image).unwrap();
+            file.set_len(8 << 20).unwrap();
+            let unit = format!("--op new --mode logicalunit --tid 1 --lun {lun}");
+            assert!(admin(&format!("{unit} -b {}", image.display())));
+        }
         assert!(admin("--op bind --mode target --tid 1 -I ALL"));
         Self {
             url: format!("iscsi://127.0.0.1:{port}/{name}/1"),
@@ -158,13 +155,24 @@ impl Disk {
 
     /// Starts `qctl arbitrate` on `host`.
     pub(crate) fn arbitrate(&self, host: u8, mode: &str, options: &[&str]) -> RunningProcess {
+        self.arbitrate_at(&self.url, host, mode, options)
+    }
+
+    /// Like [`Self::arbitrate`], with another URL of the same target.
+    pub(crate) fn arbitrate_at(
+        &self,
+        url: &str,
+        host: u8,
+        mode: &str,
+        options: &[&str],
+    ) -> RunningProcess {
         let mut command = self.hosts.qctl(host, &["arbitrate"]);
         command
             .arg(format!("--node={host}"))
             .arg(format!("--mode={mode}"))
             .args(options)
             .args(retry_timing_option(options))
-            .arg(&self.url);
+            .arg(url);
         if self.kind == Kind::Tgt && mode == "pr" {
             // tgt forgets registrations when it stops, and has no PREEMPT AND ABORT.
             command.args(["--accept-no-aptpl", "--no-abort"]);

@@ -133,9 +133,10 @@ pub enum Purpose {
     /// identifier is unique, but the path reports the nexus that [`Self::Change`] uses.
     Look,
     /// The disk is opened for arbitration, and receives only the commands that an arbiter needs.
-    /// Over iSCSI, the node's fixed session identifier is used, and the disk's identity contains
-    /// only its world-wide name, if it reports one. Once one path is open, the others are awaited
-    /// only briefly, and connect later if they can.
+    /// Over iSCSI, the session identifier depends only on the URL, so opening ends the session of
+    /// any arbiter that runs on this host for the same URL. The disk's identity contains only its
+    /// world-wide name, if it reports one. Once one path is open, the others are awaited only
+    /// briefly, and connect later if they can.
     Arbitrate,
 }
 
@@ -146,6 +147,9 @@ pub(crate) enum Wait {
     ForAllPaths,
     /// Until shortly after one path is open. The others are kept, and are opened later.
     ForOnePath,
+    /// Until one path is open, and has reported only the disk's world-wide name.
+    #[cfg(feature = "initiator")]
+    ForAnyPath,
 }
 
 impl Wait {

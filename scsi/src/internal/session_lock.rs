@@ -69,6 +69,7 @@ impl SessionLock {
 /// Returns the lock file of an iSCSI disk. A valid target name is short and has no slash.
 fn file_of(disk: &str) -> Option<String> {
     let (url, session) = split_session(disk).ok()?;
+    let session = session.unwrap_or(0);
     Some(format!("{FILE}-{session}-{}", Url::parse(url).ok()?.target))
 }
 

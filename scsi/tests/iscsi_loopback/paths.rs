@@ -1,7 +1,7 @@
 //! Disks with several portals, of which some are silent or refuse I/O.
 
 use super::*;
-use scsi::disk::internal::{Attentions, PathProbe, PathState, open_promptly};
+use scsi::disk::internal::{Attentions, PathProbe, PathState, open_promptly, preview_arbiter};
 use scsi::disk::{self, Disk, Purpose};
 use std::time::Instant;
 use test_support::cable::Cable;
@@ -51,6 +51,28 @@ fn a_silent_portal_is_not_awaited_and_is_used_once_it_responds() {
     while disks.iter_mut().any(|disk| test_path(disk, 1).is_err()) {
         assert!(began.elapsed() < TIMEOUT);
         std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+#[test]
+fn an_arbiters_session_depends_only_on_its_url() {
+    let target = Target::start("", "");
+    let (name, options) = (url(&[target.address(); 2]), options(Purpose::Arbitrate));
+    for (suffix, isids) in [
+        ("", ["80714c000000", "80714c000001"]),
+        ("?session=0", ["807163740000", "807163740001"]),
+        ("?session=9", ["807163740900", "807163740901"]),
+    ] {
+        let name = format!("{name}{suffix}");
+        let preview = preview_arbiter(&name, &options).unwrap().unwrap();
+        let disk = disk::open(&name, &options).unwrap();
+        for (session, isid) in preview.sessions.iter().zip(isids) {
+            assert!(session.nexus.contains(isid), "{session:?}");
+            let mut names = vec![session.nexus.clone()];
+            names.extend(session.former_nexus.clone());
+            assert!(disk.paths.iter().any(|path| path.lock_names == names));
+            assert_eq!(session.former_nexus.is_some(), suffix.is_empty());
+        }
     }
 }
 

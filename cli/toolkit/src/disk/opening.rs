@@ -42,12 +42,12 @@ pub(crate) fn open_without_usages(
 }
 
 /// Like [`open`], with another function that opens the disk.
-pub(crate) fn open_by(
+pub(crate) fn open_by<T>(
     name: &str,
     global: &Global,
     options: &Options<'_>,
-    open: impl FnOnce(&str, &Options<'_>) -> Result<Disk, OpenError>,
-) -> Result<Disk, Failure> {
+    open: impl FnOnce(&str, &Options<'_>) -> Result<T, OpenError>,
+) -> Result<T, Failure> {
     if let Ok(emulated) = Name::parse(name) {
         refuse_new_device(&emulated.file)?;
     }

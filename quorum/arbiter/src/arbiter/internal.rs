@@ -1,9 +1,9 @@
 //! Starts an arbiter on all paths of a disk. This module is not part of the supported API.
 
+pub(crate) use super::lock::NexusLocks;
 pub use super::lock::lock_nexuses;
 pub use super::names::file_name as host_file_name;
 
-use super::lock::NexusLocks;
 use super::lost_write_file::LostWriteFile;
 use super::path_watcher::PathWatcher;
 use super::{Arbiter, ContendOptions, HostFacts, Ownership, QuorumLog, Settings, StartError};
@@ -20,6 +20,17 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+/// What the steps before an arbiter's start have found out or acquired.
+#[derive(Debug, Default)]
+pub(crate) struct Preparation {
+    /// Whether the host may still have writes from an earlier term.
+    pub(crate) has_old_writes: bool,
+    /// The keys with other times from which the arbiter may take the disk.
+    pub(crate) former_keys: Vec<Key>,
+    /// The locks that were taken before the disk was opened.
+    pub(crate) locks: Option<NexusLocks>,
+}
+
 /// Like [`Arbiter::start_on_disk`]. `log` reads the hand-over marker, which need not be on `lun`.
 ///
 /// # Errors
@@ -30,8 +41,7 @@ pub(crate) fn start_on_disk(
     log: Option<Box<dyn QuorumLog>>,
     mut settings: Settings,
     contend: ContendOptions,
-    has_old_writes: bool,
-    former_keys: Vec<Key>,
+    preparation: Preparation,
 ) -> Result<Arbiter, StartError> {
     let config = &mut settings.config;
     config.paths = u16::try_from(disk.paths.len()).map_err(io::Error::other)?;
@@ -59,9 +69,10 @@ pub(crate) fn start_on_disk(
     }
     let host = HostFacts {
         traits,
-        has_old_writes,
+        has_old_writes: preparation.has_old_writes,
         follows_old_version: former_locks.follow_old_version(),
-        former_keys,
+        former_keys: preparation.former_keys,
+        locks: preparation.locks,
     };
     let file = LostWriteFile::of(&settings);
     let check = || lun.map_or(Ok(()), |lun| file.check_drained(lun));
@@ -108,6 +119,12 @@ pub fn end_term(arbiter: &Arbiter) {
 /// Lets a later [`Arbiter::release`] open the disk despite [`ContendOptions::keeps_disk_closed`].
 pub fn allow_opening(arbiter: &Arbiter) {
     arbiter.requests.may_open.store(true, Ordering::Release);
+}
+
+/// Makes a later [`Arbiter::release`] or [`Arbiter::park`] keep all nodes but `node` out, until that
+/// has taken the disk or has had time to. It has no effect under SCSI-2.
+pub fn name_successor(arbiter: &Arbiter, node: u8) {
+    arbiter.requests.successor.store(node, Ordering::Release);
 }
 
 /// Returns whether the arbiter has stopped with its reservation in place, because of

@@ -16,6 +16,7 @@ use crate::host::now;
 use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
 use quorum_protocol::Instant;
 use scsi::internal::lock_file::{self, Sharing};
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
@@ -27,6 +28,12 @@ use std::time::Duration;
 
 /// Polling interval while waiting for an earlier arbiter in this process to release the lock.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// The first part of the name of a nexus's lock file.
+const NEXUS: &str = "arbiter";
+
+/// The first part of the name of an iSCSI session's lock file.
+const SESSION: &str = "session";
 
 /// Width of the process ID in a lock file. Earlier versions read this many bytes, and trim them.
 const PID_WIDTH: u8 = 16;
@@ -63,7 +70,7 @@ pub fn lock_nexuses(
     nexuses: &[String],
 ) -> Result<Vec<File>, LockError> {
     let lock = |nexus: &String| {
-        let path = runtime_dir.join(file_name("arbiter", &[wwid, nexus]));
+        let path = runtime_dir.join(file_name(NEXUS, &[wwid, nexus]));
         match lock_file::try_take(&path, Sharing::Exclusive) {
             Ok(Some(file)) => Ok(file),
             Ok(None) => {
@@ -84,23 +91,26 @@ fn pid_text(pid: Option<u32>) -> String {
 /// The locks of all nexuses of one arbiter. Paths may share a nexus, which is locked only once. For
 /// example, all of a host's paths to an NVMe namespace share one.
 #[derive(Debug, Default)]
-pub(super) struct NexusLocks {
+pub(crate) struct NexusLocks {
     runtime_dir: PathBuf,
     wwid: String,
     held: Mutex<BTreeMap<String, NexusLock>>,
+    /// The locks of iSCSI sessions, by target and nexus. A command does not inherit them.
+    sessions: BTreeMap<String, NexusLock>,
 }
 
 impl NexusLocks {
-    pub(super) fn new(runtime_dir: &Path, wwid: &str) -> Self {
+    pub(crate) fn new(runtime_dir: &Path, wwid: &str) -> Self {
         Self {
             runtime_dir: runtime_dir.to_owned(),
             wwid: wwid.to_owned(),
             held: Mutex::default(),
+            sessions: BTreeMap::new(),
         }
     }
 
     /// Locks those of the nexuses that are not locked yet, in the order of their names.
-    pub(super) fn take(&self, nexuses: &[String], deadline: Instant) -> Result<(), LockError> {
+    pub(crate) fn take(&self, nexuses: &[String], deadline: Instant) -> Result<(), LockError> {
         let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
         for nexus in BTreeSet::from_iter(nexuses) {
             if !held.contains_key(nexus) {
@@ -110,6 +120,31 @@ impl NexusLocks {
             }
         }
         Ok(())
+    }
+
+    /// Locks an iSCSI session against the arbiters of its target's other disks.
+    pub(crate) fn take_session(
+        &mut self,
+        target: &str,
+        nexus: &str,
+        deadline: Instant,
+    ) -> Result<(), LockError> {
+        if let Entry::Vacant(entry) = self.sessions.entry(file_name(SESSION, &[target, nexus])) {
+            let path = self.runtime_dir.join(entry.key());
+            entry.insert(NexusLock::wait_for(&path, deadline)?);
+        }
+        Ok(())
+    }
+
+    /// Returns the ID of the process that has locked this nexus last.
+    pub(crate) fn last_holder(&self, nexus: &str) -> Option<u32> {
+        let name = file_name(NEXUS, &[&self.wwid, nexus]);
+        read_pid(&mut File::open(self.runtime_dir.join(name)).ok()?)
+    }
+
+    /// Returns whether these are the locks of that disk, in that directory.
+    pub(super) fn are_of(&self, runtime_dir: &Path, wwid: &str) -> bool {
+        self.runtime_dir == runtime_dir && self.wwid == wwid
     }
 
     /// Returns whether a version that records no keys was the last to hold a lock, in this boot.
@@ -153,10 +188,17 @@ impl NexusLock {
         nexus: &str,
         deadline: Instant,
     ) -> Result<Self, LockError> {
+        Self::wait_for(
+            &runtime_dir.join(file_name(NEXUS, &[wwid, nexus])),
+            deadline,
+        )
+    }
+
+    fn wait_for(path: &Path, deadline: Instant) -> Result<Self, LockError> {
         let own = Some(std::process::id());
         loop {
             let may_wait = now() < deadline;
-            match Self::take(runtime_dir, wwid, nexus) {
+            match Self::try_take(path.to_owned()) {
                 Err(LockError::Taken { pid, .. }) if may_wait && pid == own => {
                     std::thread::sleep(POLL_INTERVAL);
                 }
@@ -173,8 +215,7 @@ impl NexusLock {
     ///
     /// # Errors
     /// Returns a [`LockError`] with the lock's holder or the I/O error.
-    fn take(runtime_dir: &Path, wwid: &str, nexus: &str) -> Result<Self, LockError> {
-        let path = runtime_dir.join(file_name("arbiter", &[wwid, nexus]));
+    fn try_take(path: PathBuf) -> Result<Self, LockError> {
         let failed = |source: io::Error| LockError::File {
             path: path.clone(),
             source,
@@ -247,12 +288,17 @@ mod tests {
     use super::{LockError, NexusLock};
     use crate::host::now;
     use crate::test_dir::TestDir;
+    use std::path::Path;
     use std::time::Duration;
+
+    fn take(dir: &Path, wwid: &str, nexus: &str) -> Result<NexusLock, LockError> {
+        NexusLock::take_with_deadline(dir, wwid, nexus, now())
+    }
 
     #[test]
     fn a_new_arbiter_waits_for_the_last_thread_of_its_predecessor() {
         let dir = TestDir::new("predecessor");
-        let earlier = NexusLock::take(dir.path(), "naa.1", "a").unwrap();
+        let earlier = take(dir.path(), "naa.1", "a").unwrap();
         let refused = NexusLock::take_with_deadline(dir.path(), "naa.1", "a", now());
         assert!(matches!(refused, Err(LockError::Taken { .. })));
         std::thread::spawn(move || {
@@ -266,32 +312,32 @@ mod tests {
     #[test]
     fn the_second_arbiter_on_a_nexus_is_refused_with_the_pid_of_the_first() {
         let dir = TestDir::new("lock");
-        let first = NexusLock::take(dir.path(), "naa.1", "a").unwrap();
-        let refused = NexusLock::take(dir.path(), "naa.1", "a").unwrap_err();
+        let first = take(dir.path(), "naa.1", "a").unwrap();
+        let refused = take(dir.path(), "naa.1", "a").unwrap_err();
         let LockError::Taken { pid, .. } = &refused else {
             panic!("{refused}");
         };
         assert_eq!(*pid, Some(std::process::id()));
         drop(first);
-        NexusLock::take(dir.path(), "naa.1", "a").unwrap();
+        take(dir.path(), "naa.1", "a").unwrap();
     }
 
     #[test]
     fn a_descriptor_that_a_fork_has_copied_does_not_keep_the_lock() {
         let dir = TestDir::new("forked");
-        let lock = NexusLock::take(dir.path(), "naa.1", "a").unwrap();
+        let lock = take(dir.path(), "naa.1", "a").unwrap();
         let _in_a_child_before_exec = lock.file.try_clone().unwrap();
         drop(lock);
-        NexusLock::take(dir.path(), "naa.1", "a").unwrap();
+        take(dir.path(), "naa.1", "a").unwrap();
     }
 
     #[test]
     fn nexus_stays_locked_until_the_last_descriptor_is_closed() {
         let dir = TestDir::new("handed");
-        let lock = NexusLock::take(dir.path(), "naa.1", "a").unwrap();
+        let lock = take(dir.path(), "naa.1", "a").unwrap();
         let handed_to_a_child = lock.descriptor().unwrap();
         drop(lock);
-        let refused = NexusLock::take(dir.path(), "naa.1", "a");
+        let refused = take(dir.path(), "naa.1", "a");
         assert!(matches!(refused, Err(LockError::Taken { .. })));
         drop(handed_to_a_child);
         // A child process of another test may hold a copy of the descriptor until it calls exec.
@@ -302,7 +348,7 @@ mod tests {
     #[test]
     fn a_lock_file_of_an_old_version_is_recognised_once() {
         let dir = TestDir::new("old-lock");
-        let take = || NexusLock::take(dir.path(), "disk", "a").unwrap();
+        let take = || take(dir.path(), "disk", "a").unwrap();
         assert!(!take().follows_old_version);
         std::fs::write(dir.path().join("arbiter+disk+a"), "4711\n").unwrap();
         assert!(take().follows_old_version);
@@ -312,8 +358,8 @@ mod tests {
     #[test]
     fn other_nexuses_and_other_disks_are_free() {
         let dir = TestDir::new("locks");
-        let _one = NexusLock::take(dir.path(), "naa.1", "a").unwrap();
-        let _two = NexusLock::take(dir.path(), "naa.1", "b").unwrap();
-        let _three = NexusLock::take(dir.path(), "naa.2", "a").unwrap();
+        let _one = take(dir.path(), "naa.1", "a").unwrap();
+        let _two = take(dir.path(), "naa.1", "b").unwrap();
+        let _three = take(dir.path(), "naa.2", "a").unwrap();
     }
 }

@@ -1,23 +1,25 @@
 //! A node with validated settings, which opens the disk anew for each term and to observe.
 
-use super::callbacks::{Callbacks, ReplayClock};
+use super::callbacks::Callbacks;
 use super::events::{Events, Level};
 use super::log_format::{self, Contents};
+use super::stopwatch::Stopwatch;
 use super::term::Message;
 use super::{Builder, Error, ErrorKind};
 use crate::arbiter::{Arbiter, ContendOptions, QuorumLog, Settings};
-use crate::internal::setup::{self, ExpectedDisk, Guards, LocalUse, SharedContent};
+use crate::internal::setup::{self, ExpectedDisk, Guards, LocalUse, SessionLocks, SharedContent};
 use crate::log::ExpectedCluster;
 use crate::lun::{Lun, LunReader};
 use qlog::OpenError;
 use quorum_protocol::arbitration::{Config, KeyParts, Mode, NodeNumber};
 use quorum_protocol::times::Times;
+use scsi::disk::internal::preview_arbiter;
 use scsi::disk::{Disk, Purpose};
 use scsi::reservation::Key;
 use std::io;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 pub(super) struct Candidate {
@@ -28,7 +30,10 @@ pub(super) struct Candidate {
     pub(super) events: Events,
     pub(super) latest_term: Mutex<Option<Sender<Message>>>,
     pub(super) callbacks: Callbacks,
-    pub(super) follower_clock: ReplayClock,
+    pub(super) follower_stopwatch: Arc<Stopwatch>,
+    pub(super) fetcher_stopwatch: Arc<Stopwatch>,
+    /// Whether the last attempt to lead gave the disk up because its replay was slow.
+    pub(super) is_retrying_replay: AtomicBool,
     has_seen_log: AtomicBool,
 }
 
@@ -46,12 +51,15 @@ impl Candidate {
             .and_then(|()| options.shared_content.check(&mut disk))
             .map_err(Error::from_setup)?;
         let settings = setup::settings(&disk, config, options.simulated_host.as_deref());
+        let follower_stopwatch = Stopwatch::new(options.health_timeout);
         let candidate = Self {
             settings: settings.map_err(Error::from_setup)?,
             events: Events::start(&options)?,
             latest_term: Mutex::default(),
             callbacks: Callbacks::new(),
-            follower_clock: ReplayClock::default(),
+            fetcher_stopwatch: follower_stopwatch.sibling(),
+            follower_stopwatch,
+            is_retrying_replay: AtomicBool::new(false),
             has_seen_log: AtomicBool::new(false),
             label,
             options,
@@ -104,7 +112,9 @@ impl Candidate {
         log: impl FnOnce(LunReader) -> Box<dyn QuorumLog>,
     ) -> Result<(Arbiter, Lun, Contents), Error> {
         let transport = |purpose| open(&self.options, purpose);
-        let mut checked = guards(self.expected_disk()).open(transport, Error::from_setup)?;
+        let sessions = self.lock_sessions()?;
+        let mut checked =
+            guards(self.expected_disk()).open(sessions, transport, Error::from_setup)?;
         for remark in &checked.disk().remarks {
             self.events.emit(Level::Info, remark);
         }
@@ -121,10 +131,23 @@ impl Candidate {
             scheduling: self.options.scheduling,
             outlasts_pauses: false,
             keeps_disk_closed: true,
+            announces_withdrawal: true,
         };
         let (reader, settings) = (log(lun.reader()), self.settings.clone());
         let arbiter = ready.contend(Some(&lun), Some(reader), settings, contend);
         Ok((arbiter.map_err(Error::from_start)?, lun, contents))
+    }
+
+    fn lock_sessions(&self) -> Result<SessionLocks, Error> {
+        let options = self.options.access.options(Purpose::Arbitrate);
+        let preview = preview_arbiter(&self.options.disk, &options);
+        let Some(preview) = preview.map_err(Error::unavailable)? else {
+            return Ok(SessionLocks::NOT_NEEDED);
+        };
+        let checked = self.expected_disk().check(&preview.disk);
+        checked
+            .and_then(|()| SessionLocks::take(&preview, &self.settings.runtime_dir))
+            .map_err(Error::from_setup)
     }
 
     /// Reads who leads until `is_done`, which also sets the pace. The leader is the holder of the

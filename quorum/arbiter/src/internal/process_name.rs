@@ -8,13 +8,19 @@
 
 use nix::sys::prctl;
 use std::ffi::{CString, OsStr};
+use std::fs::{self, File};
+use std::io;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
 const PROGRAM_NAME: &str = "qctl";
 const LINK_NAME: &[u8] = b"exe";
+
+/// The index of `arg_start` among the fields after the name in `/proc/PID/stat`.
+const ARGUMENTS_START_FIELD: usize = 45;
 
 /// Returns a command that runs this same executable as `qctl`.
 #[must_use]
@@ -37,9 +43,24 @@ pub fn restore_for_helper() {
     }
 }
 
+/// Erases a helper's command line after its role, so that `pkill -f` finds no path or command
+/// there. Call it while no other thread can read the arguments.
+pub(crate) fn erase_arguments() -> io::Result<()> {
+    let stat = fs::read_to_string("/proc/self/stat")?;
+    let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields);
+    let mut addresses = fields.split(' ').skip(ARGUMENTS_START_FIELD);
+    let mut next = || addresses.next()?.parse::<u64>().ok();
+    let (start, end) = next().zip(next()).ok_or(io::ErrorKind::Unsupported)?;
+    let kept: usize = std::env::args_os().take(2).map(|one| one.len() + 1).sum();
+    let length = usize::try_from(end.saturating_sub(start)).map_err(io::Error::other)?;
+    let from = start + u64::try_from(kept).map_err(io::Error::other)?;
+    let memory = File::options().write(true).open("/proc/self/mem")?;
+    memory.write_all_at(&vec![0; length.saturating_sub(kept)], from)
+}
+
 /// Replaces the name `exe` by the one that the parent has chosen, or else by `fallback`.
 fn restore(fallback: &OsStr) {
-    if !std::fs::read("/proc/self/comm").is_ok_and(|name| name.trim_ascii_end() == LINK_NAME) {
+    if !fs::read("/proc/self/comm").is_ok_and(|name| name.trim_ascii_end() == LINK_NAME) {
         return;
     }
     let program = std::env::args_os().next().unwrap_or_default();

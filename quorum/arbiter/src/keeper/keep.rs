@@ -33,7 +33,7 @@ use super::shared_timer;
 use super::terminal::Terminal;
 use crate::host::now;
 use crate::host::realtime::make_thread_preferred;
-use crate::internal::{descriptors, memory, oom};
+use crate::internal::{descriptors, memory, oom, process_name};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal, killpg};
@@ -113,6 +113,8 @@ pub struct KeeperArgs {
 /// Fails if the system denies a resource that the keeper needs. The command has not been started in
 /// that case.
 pub fn keep(charge: KeeperArgs) -> io::Result<()> {
+    // The cgroup's path or the command may contain the name by which the parent is killed.
+    let _best_effort = process_name::erase_arguments();
     keep_with(&charge, Extras::default())
 }
 

@@ -2,18 +2,19 @@
 
 use super::device::{IscsiDevice, Nexus, Options as SessionOptions};
 use super::identify::{Connected, Detail, Login};
-use super::reconnect::BackgroundLogin;
+use super::reconnect::{BackgroundLogin, SessionCount};
 use super::url::{Url, split_session};
-use super::{arbiter_isid, os, own_isid, verbs_isid};
+use super::{arbiter_isid, lun_isid, os, own_isid, verbs_isid};
 use crate::compat::texts::UNOPENED_PATH;
 use crate::disk::attempt::{Progress, gather, timeout_error};
+use crate::disk::internal::{ArbiterPreview, PlannedSession};
 use crate::disk::paths::path_from_device;
 use crate::disk::same_unit::SameUnit;
 use crate::disk::{AccessMethod, Disk, Identity, OpenError, Options, Path, Purpose, Wait};
 use crate::iscsi::keyring::Keyring;
 use crate::iscsi::name::check_name;
 use crate::iscsi::negotiation::Preferences;
-use crate::iscsi::pdu::Isid;
+use crate::iscsi::pdu::{Isid, Lun};
 use crate::reservation::NexusId;
 use crate::wire::transport_id::TransportId;
 use std::time::{Duration, Instant};
@@ -34,15 +35,17 @@ pub(crate) fn open_disk(
     let identity = common_identity(name, &results)?;
     let wwid = identity.as_ref().and_then(|identity| identity.wwid.clone());
     // A later login needs the WWID to verify that it has reached the same disk.
-    let logs_in_later = wait == Wait::ForOnePath && sessions.len() > 1 && wwid.is_some();
+    let logs_in_later = wait != Wait::ForAllPaths && sessions.len() > 1 && wwid.is_some();
 
     let (mut paths, mut late_paths, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+    let count = SessionCount::default();
     for (index, (session, result)) in sessions.into_iter().zip(results).enumerate() {
-        let mut login = BackgroundLogin::default();
+        let mut login = BackgroundLogin::new(count.clone());
         errors.push(match result {
             Progress::Done(Ok(Connected { mut nexus, .. })) if nexus.wwid == wwid => {
                 nexus.patience = patience;
                 nexus.background = logs_in_later.then_some(login);
+                nexus.count_session();
                 paths.push(build_path(*nexus, number, index, options)?);
                 continue;
             }
@@ -52,7 +55,7 @@ pub(crate) fn open_disk(
             },
             Progress::Done(Err(error)) => error,
             Progress::Running(attempt) => {
-                login = BackgroundLogin::continuing(attempt);
+                login.continue_with(attempt);
                 timeout_error(&session.path_name(), began.elapsed())
             }
         });
@@ -87,6 +90,34 @@ pub(crate) fn open_disk(
         attached: Vec::new(),
         remarks,
     })
+}
+
+/// Identifies a disk through sessions with random ISIDs, and plans those of its arbiter.
+pub(crate) fn preview_arbiter(
+    name: &str,
+    options: &Options<'_>,
+) -> Result<ArbiterPreview, OpenError> {
+    let [separate, arbiter] = [Purpose::Verb, Purpose::Arbitrate].map(|purpose| Options {
+        purpose,
+        ..*options
+    });
+    let (_, number) = split_session(name).map_err(|why| bad_name(name, why))?;
+    let (planned, _) = plan_sessions(name, &arbiter)?;
+    let mut disk = open_disk(name, &separate, Wait::ForAnyPath, Duration::ZERO)?;
+    let mut sessions = Vec::new();
+    for (index, session) in planned.iter().enumerate() {
+        let names = lock_names(session, number, index);
+        let path_name = session.path_name();
+        for path in disk.paths.iter_mut().filter(|path| path.name == path_name) {
+            path.lock_names.clone_from(&names);
+        }
+        sessions.push(PlannedSession {
+            target: format!("{}/{}", session.portal, session.target),
+            nexus: nexus_id(session, session.isid).to_string(),
+            former_nexus: former_nexus(session, number, index),
+        });
+    }
+    Ok(ArbiterPreview { disk, sessions })
 }
 
 /// Returns a device for each portal, whose first command logs in to the disk `wwid`.
@@ -148,7 +179,7 @@ fn plan_sessions(
             target: url.target.clone(),
             lun: url.lun,
             initiator: initiator.to_owned(),
-            isid: isid(options.purpose, number, index)?,
+            isid: isid(options.purpose, url.lun, number, index)?,
             credentials: credentials.cloned(),
             target_credentials: keyring.target.clone(),
             wishes: Preferences::default(),
@@ -163,6 +194,7 @@ fn log_in(
     wait: Wait,
 ) -> Vec<Progress<Connected>> {
     let detail = match options.purpose {
+        _ if wait == Wait::ForAnyPath => Detail::Name,
         Purpose::Arbitrate => Detail::Name,
         Purpose::Verb | Purpose::Change | Purpose::Look => Detail::Full,
     };
@@ -222,11 +254,16 @@ fn load_keyring(url: &Url, options: &Options<'_>) -> Result<Keyring, OpenError> 
     }
 }
 
-fn isid(purpose: Purpose, session: u8, portal: usize) -> Result<Isid, OpenError> {
+fn portal_byte(index: usize) -> u8 {
     // `PORTALS_MAX` is far below `u8::MAX`.
-    let portal = u8::try_from(portal).unwrap_or(u8::MAX);
-    let numbered = |Isid([a, b, c, d, _, portal])| Isid([a, b, c, d, session, portal]);
+    u8::try_from(index).unwrap_or(u8::MAX)
+}
+
+fn isid(purpose: Purpose, lun: Lun, session: Option<u8>, portal: usize) -> Result<Isid, OpenError> {
+    let (portal, number) = (portal_byte(portal), session.unwrap_or(0));
+    let numbered = |Isid([a, b, c, d, _, portal])| Isid([a, b, c, d, number, portal]);
     match purpose {
+        Purpose::Arbitrate if session.is_none() => Ok(lun_isid(lun, portal)),
         Purpose::Arbitrate => Ok(numbered(arbiter_isid(portal))),
         Purpose::Change => Ok(numbered(verbs_isid(portal))),
         Purpose::Verb | Purpose::Look => own_isid().map_err(|error| OpenError::CannotOpen {
@@ -267,30 +304,50 @@ fn start_device(nexus: Nexus) -> Result<IscsiDevice, OpenError> {
     })
 }
 
+fn nexus_id(session: &SessionOptions, isid: Isid) -> NexusId {
+    NexusId::Scsi {
+        initiator: TransportId::Iscsi {
+            name: session.initiator.clone(),
+            isid: Some(isid.0),
+        },
+        relative_target_port: None,
+    }
+}
+
+/// Returns the nexus that an arbiter of version 0.1.5 has with the same URL, if that differs.
+fn former_nexus(session: &SessionOptions, number: Option<u8>, portal: usize) -> Option<String> {
+    let former = nexus_id(session, arbiter_isid(portal_byte(portal)));
+    number.is_none().then(|| former.to_string())
+}
+
+/// Returns the names that an arbiter locks for a session. They also exclude one of version 0.1.5.
+fn lock_names(session: &SessionOptions, number: Option<u8>, portal: usize) -> Vec<String> {
+    let mut names = vec![nexus_id(session, session.isid).to_string()];
+    names.extend(former_nexus(session, number, portal));
+    names
+}
+
 /// Builds a path. Its two handles share one session, because a second login with the same ISID
 /// would terminate the first session.
 fn build_path(
     nexus: Nexus,
-    session: u8,
+    session: Option<u8>,
     portal: usize,
     options: &Options<'_>,
 ) -> Result<Path, OpenError> {
     let name = nexus.options.path_name();
     let nexus_isid = match options.purpose {
-        Purpose::Look => isid(Purpose::Change, session, portal)?,
+        Purpose::Look => isid(Purpose::Change, nexus.options.lun, session, portal)?,
         Purpose::Verb | Purpose::Change | Purpose::Arbitrate => nexus.options.isid,
     };
     let check = (nexus.wwid.as_ref()).map(|wwid| SameUnit::of_session(&name, wwid));
-    let device = start_device(nexus)?;
-    let mut initiator = device.initiator().clone();
-    if let TransportId::Iscsi { isid, .. } = &mut initiator {
-        *isid = Some(nexus_isid.0);
-    }
-    let nexus = NexusId::Scsi {
-        initiator,
-        relative_target_port: None,
+    let id = nexus_id(&nexus.options, nexus_isid);
+    let names = match options.purpose {
+        Purpose::Arbitrate => lock_names(&nexus.options, session, portal),
+        Purpose::Verb | Purpose::Change | Purpose::Look => vec![id.to_string()],
     };
-    let named = (Some(nexus.clone()), vec![nexus.to_string()]);
+    let device = start_device(nexus)?;
+    let named = (Some(id), names);
     let observer = check.clone();
     let open = move || Ok(SameUnit::guard(check.as_ref(), device.clone()));
     let path = path_from_device(&name, AccessMethod::Iscsi, named, options, open)?;

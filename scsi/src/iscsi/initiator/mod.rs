@@ -37,9 +37,9 @@ mod reconnect;
 pub mod session;
 mod url;
 
-pub(crate) use disk::open_disk;
 #[cfg(feature = "linux")]
 pub(crate) use disk::portal_probes;
+pub(crate) use disk::{open_disk, preview_arbiter};
 pub(crate) use url::split_session;
 
 pub use device::{ConnectError, IscsiDevice, Options};
@@ -47,19 +47,32 @@ pub use login::LoginError;
 pub use url::{PORTALS_MAX, Portal, Url};
 
 use super::os;
-use super::pdu::Isid;
+use super::pdu::{Isid, Lun};
 use std::io;
 
 /// The fixed first four bytes of an arbiter's ISIDs, of type "random" (RFC 7143 11.12.5).
 const ARBITER_ISID_PREFIX: [u8; 4] = [0x80, b'q', b'c', b't'];
 
-/// Returns the ISID that a host's single arbiter uses for the portal with this index.
+/// Returns the ISID that an arbiter uses for the portal with this index, if its URL ends with
+/// `?session=0`. Up to version 0.1.5, that was the default for every LUN.
 ///
 /// The ISID is fixed, so that a registration survives a re-login and a restart.
 #[must_use]
 pub fn arbiter_isid(portal: u8) -> Isid {
     let [a, b, c, d] = ARBITER_ISID_PREFIX;
     Isid([a, b, c, d, 0, portal])
+}
+
+/// The first three bytes of an arbiter's ISIDs if its URL has no session number.
+const LUN_ISID_PREFIX: [u8; 3] = [0x80, b'q', b'L'];
+
+/// Returns an arbiter's default ISID. It differs from those of all other LUNs, of all numbered
+/// sessions and of version 0.1.5, so a login ends none of their sessions.
+fn lun_isid(lun: Lun, portal: u8) -> Isid {
+    let [a, b, c] = LUN_ISID_PREFIX;
+    // The LUN of a URL always has a number.
+    let [high, low] = lun.number().unwrap_or(u16::MAX).to_be_bytes();
+    Isid([a, b, c, high, low, portal])
 }
 
 /// The first four bytes of the ISID when a subcommand logs in to change reservations.
@@ -83,7 +96,8 @@ pub fn verbs_isid(portal: u8) -> Isid {
 pub fn own_isid() -> io::Result<Isid> {
     let random: [u8; 5] = os::random()?;
     let mut isid = [0x80, random[0], random[1], random[2], random[3], random[4]];
-    if isid.starts_with(&ARBITER_ISID_PREFIX) || isid.starts_with(&MANUAL_ISID_PREFIX) {
+    let fixed: [&[u8]; 3] = [&ARBITER_ISID_PREFIX, &LUN_ISID_PREFIX, &MANUAL_ISID_PREFIX];
+    if fixed.iter().any(|prefix| isid.starts_with(prefix)) {
         isid[1] ^= 0x80;
     }
     Ok(Isid(isid))

@@ -116,14 +116,15 @@ impl Url {
     }
 }
 
-/// Splits `?session=N` off a URL. Each number is a separate initiator port, so that a host can keep
-/// sessions to several units of one target. The default is 0.
-pub(crate) fn split_session(text: &str) -> Result<(&str, u8), String> {
-    let (url, number) = text.rsplit_once("?session=").unwrap_or((text, "0"));
+/// Splits `?session=N` off a URL. Each number is a separate initiator port.
+pub(crate) fn split_session(text: &str) -> Result<(&str, Option<u8>), String> {
+    let Some((url, number)) = text.rsplit_once("?session=") else {
+        return Ok((text, None));
+    };
     let number = number
         .parse()
         .map_err(|_| "the session must be a number from 0 to 255")?;
-    Ok((url, number))
+    Ok((url, Some(number)))
 }
 
 fn parse_user(user: &str) -> Result<String, String> {

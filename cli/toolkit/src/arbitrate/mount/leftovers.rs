@@ -7,13 +7,15 @@
 //!
 //! | step | lock | what it proves |
 //! |---|---|---|
-//! | kill the recorded cgroup | the record's | the `qctl` that started the command is gone |
-//! | shut down and detach | also the nexuses' | the command is gone, and no arbiter is running |
+//! | kill the recorded cgroup | that record's | the `qctl` that started the command is gone |
+//! | shut down and detach | the mount record's and the nexuses' | the command is gone, and no arbiter is running |
 //!
 //! The first step cannot have the locks of the nexuses, because the old command holds them.
 
 use super::Mount;
-use super::record::{Record, Site};
+use super::record::Record;
+use crate::arbitrate::command_record::CommandRecord;
+use crate::arbitrate::site::{Site, read_record};
 use quorum_arbiter::arbiter::internal::lock_nexuses;
 use quorum_arbiter::arbiter::{LockError, now};
 use quorum_arbiter::block::in_use::pids;
@@ -60,6 +62,13 @@ impl From<io::Error> for LeftoverError {
 impl Leftovers {
     /// Removes what the records of this site's disk name, unless their processes are running.
     pub(in crate::arbitrate) fn remove(&mut self, site: &Site) -> Result<(), LeftoverError> {
+        for path in CommandRecord::files_of(site) {
+            if let Some(file) = lock_file::try_take(&path, Sharing::Exclusive)?
+                && read_record(&file).is_none_or(|record| self.end_command(site, &record))
+            {
+                fs::remove_file(path)?;
+            }
+        }
         for (path, record) in Record::all_of(site) {
             match lock_file::try_take(&path, Sharing::Exclusive)? {
                 Some(file) => self.remove_recorded(site, &path, file)?,
@@ -76,11 +85,10 @@ impl Leftovers {
         file: File,
     ) -> Result<(), LeftoverError> {
         // The record may have changed before it was locked.
-        let Some(record) = Record::read(&file).filter(Record::is_of_this_boot) else {
+        let Some(record) = read_record(&file).filter(Record::is_of_this_boot) else {
             return Ok(fs::remove_file(path)?);
         };
         let pid = record.pid;
-        let has_ended = self.end_command(&record);
         if record.is_mounted()? {
             let nexuses = [site.nexuses.as_slice(), &record.nexuses].concat();
             let locks = wait_for(|| lock_nexuses(&site.runtime_dir, &site.wwid, &nexuses))
@@ -102,14 +110,14 @@ impl Leftovers {
                 "detached {what}, which process {pid} had left mounted; its unsynced data may be \
                  lost"
             ));
-        } else if has_ended && !is_out_of_reach(&record)? {
+        } else if !is_out_of_reach(&record)? {
             fs::remove_file(path)?;
         }
         Ok(())
     }
 
     /// Kills the recorded cgroup, and returns whether it is gone.
-    fn end_command(&mut self, record: &Record) -> bool {
+    fn end_command(&mut self, site: &Site, record: &CommandRecord) -> bool {
         let Some(cgroup) = record.cgroup() else {
             return true;
         };
@@ -121,6 +129,10 @@ impl Leftovers {
                 "killed the command that process {} had left running",
                 record.pid
             ));
+            // Its keeper may still be exiting. The caller reports a lock that stays taken.
+            drop(wait_for(|| {
+                lock_nexuses(&site.runtime_dir, &site.wwid, &site.nexuses)
+            }));
         }
         has_ended
     }

@@ -20,8 +20,8 @@ mod leftovers;
 mod record;
 
 pub(super) use leftovers::{LeftoverError, Leftovers};
-pub(super) use record::Site;
 
+use super::site::Site;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount};
 use nix::sys::statvfs::{FsFlags, fstatvfs};
@@ -31,7 +31,6 @@ use quorum_arbiter::block::shutdown;
 use quorum_arbiter::internal::conflict;
 use quorum_arbiter::internal::mount_calls::UnattachedMount;
 use quorum_arbiter::internal::pinned::{Pinned, unmount_at};
-use quorum_arbiter::keeper::Cgroup;
 use record::{Position, RecordFile};
 use scsi::disk::Disk;
 use scsi::disk::internal::foreign_paths;
@@ -188,12 +187,6 @@ impl Mount {
         if place.is_none_or(|at| unmount_at(at, MntFlags::MNT_DETACH).is_ok()) {
             self.forget(mounted_at);
         }
-    }
-
-    /// Adds the command's cgroup to the record of the mount.
-    pub(super) fn record_cgroup(&self, cgroup: &Cgroup) -> io::Result<()> {
-        let mut record = self.record();
-        record.as_mut().map_or(Ok(()), |it| it.add_cgroup(cgroup))
     }
 
     /// Forgets a mount that is gone.

@@ -1,44 +1,24 @@
-//! The record of a mount and of its command's cgroup, in the runtime directory. It outlives a
-//! process that is killed, so that the next start can clean up ([`super::leftovers`]).
+//! The record of a mount, in the runtime directory. It outlives a process that is killed, so that
+//! the next start can clean up ([`super::leftovers`]).
 //!
 //! Invariant: the process that has made the mount keeps the record locked. Unlike the locks of the
 //! nexuses, this lock is not passed on to the command, so it is free exactly when `qctl` is gone.
 
+use crate::arbitrate::site::Site;
 use nix::sys::statvfs::{FsFlags, fstatvfs};
-use quorum_arbiter::arbiter::internal::host_file_name;
 use quorum_arbiter::block::mounts::{self, Table};
 use quorum_arbiter::host::boot_id;
 use quorum_arbiter::internal::mount_calls::{mount_id, unique_mount_id};
 use quorum_arbiter::internal::pinned::Pinned;
-use quorum_arbiter::keeper::Cgroup;
-use scsi::internal::lock_file::{self, Sharing};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 /// The first part of a record's file name.
 const KIND: &str = "mount";
-
-/// Maximum size of a valid record.
-const FILE_BYTES_MAX: u64 = 1 << 20;
-
-/// How long another start may keep a record locked while it inspects it.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// An arbitration on this host.
-#[derive(Clone, Debug)]
-pub(in crate::arbitrate) struct Site {
-    /// The directory of its locks.
-    pub(in crate::arbitrate) runtime_dir: PathBuf,
-    /// The unique name of its disk.
-    pub(in crate::arbitrate) wwid: String,
-    /// The names under which it locks its nexuses.
-    pub(in crate::arbitrate) nexuses: Vec<String>,
-}
 
 /// The contents of a record.
 #[derive(Serialize, Deserialize, Debug)]
@@ -52,7 +32,6 @@ pub(super) struct Record {
     /// The mount point, without links.
     pub(super) at: PathBuf,
     mount: MountId,
-    cgroup: Option<CgroupId>,
 }
 
 #[derive(Serialize, Deserialize, Debug)]
@@ -97,39 +76,17 @@ impl MountId {
     }
 }
 
-#[derive(Serialize, Deserialize, Debug)]
-struct CgroupId {
-    directory: PathBuf,
-    /// The directory's inode number, which differs for a later cgroup of the same name.
-    id: u64,
-}
-
 impl Record {
     /// Returns the valid records of a disk, with their files.
     pub(super) fn all_of(site: &Site) -> Vec<(PathBuf, Self)> {
-        let prefix = format!("{KIND}+");
-        let entries = fs::read_dir(&site.runtime_dir).into_iter().flatten();
-        entries
-            .flatten()
-            .filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix))
-            .filter_map(|entry| Some((entry.path(), Self::read(&File::open(entry.path()).ok()?)?)))
-            .filter(|(_, record)| record.wwid == site.wwid)
-            .collect()
-    }
-
-    pub(super) fn read(file: &File) -> Option<Self> {
-        serde_json::from_str(&io::read_to_string(file.take(FILE_BYTES_MAX)).ok()?).ok()
+        let mut records = site.records::<Self>(KIND);
+        records.retain(|(_, record)| record.wwid == site.wwid);
+        records
     }
 
     /// Returns whether the record's IDs have a meaning in this boot.
     pub(super) fn is_of_this_boot(&self) -> bool {
         boot_id().is_ok_and(|boot| boot == self.boot)
-    }
-
-    /// Returns the command's cgroup, if it still exists.
-    pub(super) fn cgroup(&self) -> Option<Cgroup> {
-        let CgroupId { directory, id } = self.cgroup.as_ref()?;
-        (fs::metadata(directory).ok()?.ino() == *id).then(|| Cgroup::at(directory.clone()))
     }
 
     /// Returns whether the mount point still leads to the recorded mount.
@@ -159,7 +116,7 @@ impl Record {
 #[derive(Debug)]
 pub(super) struct RecordFile {
     path: PathBuf,
-    file: File,
+    _locked: File,
     record: Record,
 }
 
@@ -183,24 +140,14 @@ impl RecordFile {
                 unique_id: unique_mount_id(root),
                 device: fs::metadata(source)?.rdev(),
             },
-            cgroup: None,
         };
-        // No other process on this host arbitrates over that nexus.
-        let nexus = site.nexuses.first().map_or("", String::as_str);
-        let name = host_file_name(KIND, &[&site.wwid, nexus]);
-        let path = site.runtime_dir.join(name);
-        let file = lock_file::take(&path, Sharing::Exclusive, LOCK_TIMEOUT)?;
-        file.set_len(0)?;
-        let created = Self { path, file, record };
-        created.write().map(|()| created)
-    }
-
-    /// Adds the cgroup in which the command is about to start.
-    pub(super) fn add_cgroup(&mut self, cgroup: &Cgroup) -> io::Result<()> {
-        let directory = cgroup.directory().to_owned();
-        let id = fs::metadata(&directory)?.ino();
-        self.record.cgroup = Some(CgroupId { directory, id });
-        self.write()
+        let (path, mut file) = site.create_record(KIND)?;
+        file.write_all(&serde_json::to_vec(&record)?)?;
+        Ok(Self {
+            path,
+            _locked: file,
+            record,
+        })
     }
 
     /// Returns where `table` has this process's mount of `source`.
@@ -211,12 +158,6 @@ impl RecordFile {
     /// Removes the record of a mount that is gone.
     pub(super) fn remove(self) {
         let _the_next_start_tries_again = fs::remove_file(&self.path);
-    }
-
-    /// Overwrites the file in one call. A record only grows, and need not survive its boot.
-    fn write(&self) -> io::Result<()> {
-        self.file
-            .write_all_at(&serde_json::to_vec(&self.record)?, 0)
     }
 }
 

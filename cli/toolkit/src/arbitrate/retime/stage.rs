@@ -17,7 +17,8 @@ use quorum_arbiter::arbiter::{
 };
 use quorum_arbiter::internal::exclusion::{Exclusion, PendingProof};
 use quorum_arbiter::internal::setup::{
-    ExpectedDisk, Guards, OPEN_TIMEOUT, SharedContent, settings,
+    ExpectedDisk, Guards, OPEN_TIMEOUT, SessionLocks, SetupError, SharedContent, directories,
+    settings,
 };
 use quorum_arbiter::log::{ExpectedCluster, LogError, claim_opened};
 use quorum_protocol::arbitration::internal::retime::{Action, Retime, Stage};
@@ -110,7 +111,17 @@ fn start(
         };
         opening::open(&subject.disk.name, &context.global, &options)
     };
-    let mut checked = guards.open(open, setup::refusal)?;
+    let host = quorum_arbiter::host::host_files();
+    let sessions = match setup::preview(&subject.disk.name, context)? {
+        Some(preview) => directories(&preview.disk, host.as_deref())
+            .and_then(|(_, runtime_dir)| SessionLocks::take(&preview, &runtime_dir)),
+        None => Ok(SessionLocks::NOT_NEEDED),
+    };
+    let sessions = match sessions {
+        Err(SetupError::Lock(error)) => return Ok(Err(error.into())),
+        other => other.map_err(setup::refusal)?,
+    };
+    let mut checked = guards.open(sessions, open, setup::refusal)?;
     let mut proof = PendingProof::default();
     if config.mode == Mode::Spc2 {
         setup::remove_dead_paths(checked.disk());
@@ -132,7 +143,6 @@ fn start(
     }
     let node = config.node.0;
     let log = LogAccess::new(&subject.location, disk, &subject.name, node, stage.times)?;
-    let host = quorum_arbiter::host::host_files();
     let settings = settings(disk, config.clone(), host.as_deref()).map_err(setup::refusal)?;
     let options = ContendOptions {
         in_line: false,
@@ -141,6 +151,7 @@ fn start(
         scheduling: Scheduling::Ordinary,
         outlasts_pauses: false,
         keeps_disk_closed: true,
+        announces_withdrawal: false,
     };
     let arbiter = ready.contend(log.lun(), Some(log.reader()), settings, options);
     Ok(arbiter.map(|arbiter| Contender {

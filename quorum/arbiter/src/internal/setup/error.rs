@@ -1,5 +1,6 @@
 //! The refusals of the guards.
 
+use crate::arbiter::LockError;
 use crate::internal::classify::Content;
 use scsi::disk::Usage;
 
@@ -37,6 +38,16 @@ pub enum SetupError {
          write at once; reserving it would lock them out"
     )]
     SharedContent(Content),
+    /// The lock of a nexus was not taken.
+    #[error(transparent)]
+    Lock(#[from] LockError),
+    /// This process, if its ID is known, has the same iSCSI session for another disk.
+    #[error(
+        "not started, nothing was changed: {} on this host uses the same iSCSI session for another \
+         LUN of this target, and a second login would end it",
+        .0.map_or_else(|| "a process".to_owned(), |pid| format!("process {pid}"))
+    )]
+    SessionInUse(Option<u32>),
     /// A simulated host has named a real disk.
     #[error(
         "--host-files and QCTL_HOST_FILES are only for disks emulated on this host, because a \

@@ -2,6 +2,7 @@
 //!
 //! | step | what it does | what the caller does next |
 //! |---|---|---|
+//! | [`SessionLocks::take`] | over iSCSI, takes the host's lock before the login | nothing |
 //! | [`Guards::open`] | opens and identifies the disk, checks what uses it | chooses the paths |
 //! | [`CheckedDisk::drain`] | flushes or finds old writes | opens and validates its log |
 //! | [`ReadyDisk::contend`] | takes the host's lock, starts the arbiter | feeds the arbiter |
@@ -15,6 +16,7 @@ mod error;
 mod host_files;
 mod identity;
 mod local_use;
+mod sessions;
 mod shared_content;
 #[cfg(test)]
 mod tests;
@@ -24,11 +26,12 @@ pub use error::SetupError;
 pub use host_files::{directories, settings};
 pub use identity::{ExpectedDisk, unique_name};
 pub use local_use::LocalUse;
+pub use sessions::SessionLocks;
 pub use shared_content::SharedContent;
 pub use writers::{DeviceStack, Writer};
 
 use super::threads;
-use crate::arbiter::internal::start_on_disk;
+use crate::arbiter::internal::{Preparation, start_on_disk};
 use crate::arbiter::{Arbiter, ContendOptions, QuorumLog, Settings, StartError};
 use crate::lun::Lun;
 use scsi::disk::{Disk, Purpose};
@@ -58,6 +61,7 @@ impl<'a> Guards<'a> {
     /// Returns the error of `transport`, or what `refusal` makes of a guard's.
     pub fn open<E>(
         self,
+        sessions: SessionLocks,
         transport: impl FnOnce(Purpose) -> Result<Disk, E>,
         refusal: impl FnOnce(SetupError) -> E,
     ) -> Result<CheckedDisk<'a>, E> {
@@ -65,7 +69,11 @@ impl<'a> Guards<'a> {
         self.check(&disk)
             .and_then(|()| self.shared_content.check(&mut disk))
             .map_err(refusal)?;
-        Ok(CheckedDisk { disk, guards: self })
+        Ok(CheckedDisk {
+            disk,
+            guards: self,
+            sessions,
+        })
     }
 
     /// Checks a disk that was opened for another purpose, to report a refusal early.
@@ -83,6 +91,7 @@ impl<'a> Guards<'a> {
 pub struct CheckedDisk<'a> {
     disk: Disk,
     guards: Guards<'a>,
+    sessions: SessionLocks,
 }
 
 impl CheckedDisk<'_> {
@@ -106,14 +115,12 @@ impl CheckedDisk<'_> {
             }
             LocalUse::WhileHeld => (Vec::new(), stack.find_writer().is_some()),
         };
-        Ok((
-            ReadyDisk {
-                disk,
-                has_old_writes,
-                former_keys: Vec::new(),
-            },
-            warnings,
-        ))
+        let preparation = Preparation {
+            has_old_writes,
+            former_keys: Vec::new(),
+            locks: self.sessions.0,
+        };
+        Ok((ReadyDisk { disk, preparation }, warnings))
     }
 }
 
@@ -121,8 +128,7 @@ impl CheckedDisk<'_> {
 #[derive(Debug)]
 pub struct ReadyDisk {
     disk: Disk,
-    has_old_writes: bool,
-    former_keys: Vec<Key>,
+    preparation: Preparation,
 }
 
 impl ReadyDisk {
@@ -134,7 +140,7 @@ impl ReadyDisk {
     /// Lets the arbiter take the disk from these keys although they have other times. Their owners
     /// must never lead.
     pub fn succeed(&mut self, former_keys: Vec<Key>) {
-        self.former_keys = former_keys;
+        self.preparation.former_keys = former_keys;
     }
 
     /// Locks the disk's nexuses on this host, and starts an arbiter on all its paths. `log` reads
@@ -149,16 +155,7 @@ impl ReadyDisk {
         settings: Settings,
         options: ContendOptions,
     ) -> Result<Arbiter, StartError> {
-        let (has_old_writes, former) = (self.has_old_writes, self.former_keys);
-        start_on_disk(
-            self.disk,
-            lun,
-            log,
-            settings,
-            options,
-            has_old_writes,
-            former,
-        )
+        start_on_disk(self.disk, lun, log, settings, options, self.preparation)
     }
 }
 

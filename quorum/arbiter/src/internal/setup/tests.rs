@@ -1,8 +1,11 @@
-use super::{ExpectedDisk, Guards, LocalUse, ReadyDisk, SetupError, SharedContent, settings};
+use super::{
+    ExpectedDisk, Guards, LocalUse, ReadyDisk, SessionLocks, SetupError, SharedContent, settings,
+};
 use crate::arbiter::{ContendOptions, LockError, Scheduling, StartError};
 use crate::test_dir::TestDir;
 use quorum_protocol::arbitration::{Config, Mode, NodeNumber};
 use quorum_protocol::times::Profile;
+use scsi::disk::internal::{ArbiterPreview, PlannedSession};
 use scsi::disk::{Disk, Options, Purpose, Usage, UsageKind};
 
 const UNUSED: Guards<'static> = Guards {
@@ -77,6 +80,37 @@ fn the_hosts_lock_excludes_a_second_contender() {
     assert!(matches!(refusal, StartError::Lock(LockError::Taken { .. })));
 }
 
+#[test]
+fn a_service_keeps_the_session_that_its_previous_version_had() {
+    let dir = TestDir::new("setup-former");
+    let lun = |number: u8| {
+        let name = format!("emu:{}?nexus=a", dir.path().join("disk").display());
+        let mut disk = scsi::disk::open(&name, &Options::default()).unwrap();
+        (disk.name, disk.identity.wwid) = (format!("url-{number}"), Some(format!("wwid-{number}")));
+        let sessions = vec![PlannedSession {
+            target: "target".into(),
+            nexus: format!("lun-{number}"),
+            former_nexus: Some("former".into()),
+        }];
+        ArbiterPreview { disk, sessions }
+    };
+    let keep = |number| SessionLocks::keep_former(&lun(number), dir.path()).unwrap();
+    assert!(keep(1).is_none(), "nothing has run since the boot");
+    drop(SessionLocks::take(&lun(1), dir.path()).unwrap());
+    assert!(keep(1).is_none(), "this version has run last");
+
+    for number in [1, 2] {
+        let lock = dir.path().join(format!("arbiter+wwid-{number}+former"));
+        std::fs::write(lock, format!("{:<16}\n", u32::MAX)).unwrap();
+    }
+    let kept = keep(2).unwrap();
+    assert_eq!(kept.1, "url-2?session=0");
+    assert!(keep(1).is_none(), "two LUNs cannot have that session");
+    SessionLocks::take(&lun(1), dir.path()).unwrap();
+    drop(kept);
+    assert!(keep(2).is_some(), "a later term keeps it too");
+}
+
 /// Prepares an emulated disk, whose description `edit` changes before the guards see it.
 fn prepare(
     dir: &TestDir,
@@ -90,7 +124,9 @@ fn prepare(
         edit(&mut disk);
         Ok(disk)
     };
-    let (ready, warnings) = guards.open(transport, |error| error)?.drain()?;
+    let (ready, warnings) = guards
+        .open(SessionLocks::NOT_NEEDED, transport, |error| error)?
+        .drain()?;
     assert!(warnings.is_empty(), "{warnings:?}");
     Ok(ready)
 }

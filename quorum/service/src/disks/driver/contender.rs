@@ -11,7 +11,7 @@ use quorum_arbiter::arbiter::{
 };
 use quorum_arbiter::host::now;
 use quorum_arbiter::internal::setup::{
-    ExpectedDisk, Guards, LocalUse, OPEN_TIMEOUT, SharedContent, unique_name,
+    ExpectedDisk, Guards, LocalUse, OPEN_TIMEOUT, SessionLocks, SharedContent, unique_name,
 };
 use quorum_arbiter::internal::threads::{self, ReservedThread};
 use quorum_arbiter::log::ExpectedCluster;
@@ -26,7 +26,7 @@ use quorum_core::disks::manager::{
 use quorum_core::internal::outputs::ContentionStep;
 use quorum_core::times::Times;
 use quorum_net::hosted::{DiskName, ReadPurpose, open_log};
-use scsi::disk::internal::open_promptly;
+use scsi::disk::internal::{open_promptly, preview_arbiter};
 use scsi::disk::{Disk, Options, Purpose};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
@@ -364,6 +364,7 @@ impl Worker {
                     scheduling: Scheduling::default(),
                     outlasts_pauses: false,
                     keeps_disk_closed: true,
+                    announces_withdrawal: false,
                 }),
                 ContentionStep::MayTake => self.with_arbiter(Arbiter::start_contending),
                 ContentionStep::Permit => self.with_arbiter(Arbiter::permit),
@@ -463,8 +464,12 @@ impl Worker {
             // The content was checked before the cluster's log replaced it.
             shared_content: SharedContent::Unchecked,
         };
-        let transport = |purpose| open_disk(&self.seat, purpose, OPEN_TIMEOUT);
-        let checked = guards.open(transport, |why| why.to_string())?;
+        let (sessions, url) = lock_sessions(&self.seat)?;
+        let mut seat = self.seat.clone();
+        let name = std::mem::replace(&mut seat.disk, url);
+        let transport =
+            |purpose| open_disk(&seat, purpose, OPEN_TIMEOUT).map(|disk| Disk { name, ..disk });
+        let checked = guards.open(sessions, transport, |why| why.to_string())?;
         let (mut ready, _no_warnings) = checked.drain().map_err(|why| why.to_string())?;
         let disk = ready.disk();
         let lun = log_region(&self.seat, disk, self.seat.times.command_bound)?;
@@ -553,14 +558,33 @@ fn log_region(seat: &Seat, disk: &mut Disk, command_bound: Duration) -> Result<L
     }
 }
 
-pub(crate) fn open_disk(seat: &Seat, purpose: Purpose, bound: Duration) -> Result<Disk, String> {
-    let options = Options {
+/// Locks the arbiter's iSCSI sessions, and returns the name under which to open the disk.
+fn lock_sessions(seat: &Seat) -> Result<(SessionLocks, String), String> {
+    let options = disk_options(seat, Purpose::Arbitrate, OPEN_TIMEOUT);
+    let preview = preview_arbiter(&seat.disk, &options).map_err(|why| why.to_string())?;
+    let Some(preview) = preview else {
+        return Ok((SessionLocks::NOT_NEEDED, seat.disk.clone()));
+    };
+    let former = SessionLocks::keep_former(&preview, &seat.runtime_dir);
+    if let Some(former) = former.map_err(|why| why.to_string())? {
+        return Ok(former);
+    }
+    let locks = SessionLocks::take(&preview, &seat.runtime_dir).map_err(|why| why.to_string())?;
+    Ok((locks, seat.disk.clone()))
+}
+
+fn disk_options(seat: &Seat, purpose: Purpose, bound: Duration) -> Options<'_> {
+    Options {
         bound,
         purpose,
         initiator: seat.initiator.as_deref(),
         chap_file: seat.chap_file.as_deref(),
         ..Options::default()
-    };
+    }
+}
+
+pub(crate) fn open_disk(seat: &Seat, purpose: Purpose, bound: Duration) -> Result<Disk, String> {
+    let options = disk_options(seat, purpose, bound);
     let disk = match DiskName::parse(&seat.disk) {
         Some(_) => quorum_net::hosted::open(&seat.disk, &options, seat.cluster.1, seat.node),
         None => open_promptly(&seat.disk, &options),

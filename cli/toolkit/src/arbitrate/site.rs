@@ -1,0 +1,55 @@
+//! Where an arbitration keeps the records from which its next start cleans up.
+
+use quorum_arbiter::arbiter::internal::host_file_name;
+use scsi::internal::lock_file::{self, Sharing};
+use serde::de::DeserializeOwned;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Maximum size of a valid record.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// How long another start may keep a record locked while it inspects it.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// An arbitration on this host.
+#[derive(Clone, Debug)]
+pub(super) struct Site {
+    /// The directory of its locks.
+    pub(super) runtime_dir: PathBuf,
+    /// The unique name of its disk.
+    pub(super) wwid: String,
+    /// The names under which it locks its nexuses.
+    pub(super) nexuses: Vec<String>,
+}
+
+impl Site {
+    /// Returns the valid records of this kind for all disks, with their files.
+    pub(super) fn records<T: DeserializeOwned>(&self, kind: &str) -> Vec<(PathBuf, T)> {
+        let prefix = format!("{kind}+");
+        let entries = fs::read_dir(&self.runtime_dir).into_iter().flatten();
+        entries
+            .flatten()
+            .filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix))
+            .filter_map(|entry| Some((entry.path(), read_record(&File::open(entry.path()).ok()?)?)))
+            .collect()
+    }
+
+    /// Locks and empties the file of this arbitration's record.
+    pub(super) fn create_record(&self, kind: &str) -> io::Result<(PathBuf, File)> {
+        // No other process on this host arbitrates over that nexus.
+        let nexus = self.nexuses.first().map_or("", String::as_str);
+        let name = host_file_name(kind, &[&self.wwid, nexus]);
+        let path = self.runtime_dir.join(name);
+        let file = lock_file::take(&path, Sharing::Exclusive, LOCK_TIMEOUT)?;
+        file.set_len(0)?;
+        Ok((path, file))
+    }
+}
+
+/// Reads a record, unless it is invalid.
+pub(super) fn read_record<T: DeserializeOwned>(file: &File) -> Option<T> {
+    serde_json::from_str(&io::read_to_string(file.take(FILE_BYTES_MAX)).ok()?).ok()
+}
