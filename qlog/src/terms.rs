@@ -3,6 +3,7 @@
 //! Invariants:
 //! * A term is written by the superblock that claims its epoch, and its end by the one that closes
 //!   or parks the log, so neither costs a command.
+//! * Only the first claim after one of version 0.1.5 reads anything for the history.
 //! * Recovery never depends on the annex. One that cannot be decoded counts as empty.
 
 mod details;
@@ -103,7 +104,7 @@ pub struct History {
 ///
 /// # Panics
 /// Panics if `value` exceeds [`VALUE_BYTES_MAX`].
-pub fn record_term<S>(
+pub fn record_term<S: Storage>(
     log: &mut Recovered<S>,
     claimant: Claimant,
     observed: Observations,
@@ -115,6 +116,9 @@ pub fn record_term<S>(
     );
     let previous = &log.superblock;
     let (mut terms, epoch) = (Annex::of(previous).terms, previous.epoch.next());
+    if !terms.is_empty() && previous.term_details.is_empty() {
+        restore_details(&mut terms, &roots::read_lineage(&log.storage, previous));
+    }
     match terms.last_mut() {
         Some(last)
             if last.last_epoch == previous.epoch && last.claimant.term_id == claimant.term_id =>
@@ -192,8 +196,9 @@ pub fn history(storage: &dyn Storage) -> Result<History, OpenError> {
 fn read_terms<S: Storage>(storage: &S, newest: &Superblock) -> Vec<Term> {
     // An earlier superblock may still have the terms that version 0.1.4 has dropped.
     let mut terms = Vec::<Term>::new();
-    for superblock in roots::read_lineage(storage, newest) {
-        for term in Annex::of(&superblock).terms.into_iter().rev() {
+    let lineage = roots::read_lineage(storage, newest);
+    for superblock in &lineage {
+        for term in Annex::of(superblock).terms.into_iter().rev() {
             if terms
                 .last()
                 .is_none_or(|it| term.last_epoch < it.first_epoch)
@@ -204,7 +209,20 @@ fn read_terms<S: Storage>(storage: &S, newest: &Superblock) -> Vec<Term> {
     }
     terms.truncate(TERMS_MAX);
     terms.reverse();
+    restore_details(&mut terms, &lineage);
     terms
+}
+
+/// Gives `terms` the details that version 0.1.5 has dropped, if an earlier superblock has them.
+fn restore_details(terms: &mut [Term], lineage: &[Superblock]) {
+    let Some(source) = lineage.iter().find(|it| !it.term_details.is_empty()) else {
+        return;
+    };
+    for earlier in Annex::of(source).terms {
+        if let Some(term) = terms.iter_mut().find(|it| it.claimant == earlier.claimant) {
+            term.details = earlier.details;
+        }
+    }
 }
 
 /// Completes the term that wrote `last` as its final superblock with what that superblock shows.

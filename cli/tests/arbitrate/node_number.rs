@@ -16,29 +16,25 @@ fn start_as(world: &World, node: &str, options: &[&str]) -> RunningProcess {
     RunningProcess::spawn(command)
 }
 
-/// Leaves the key of node 7 on the disk, and returns the error of its host as node 9.
-fn refusal_after_a_change(world: &World, options: &[&str]) -> serde_json::Value {
+/// Leaves the key of node 7 on the disk, and returns the output of its host as node 9.
+fn refusal_after_a_change(world: &World, options: &[&str]) -> String {
     let mut old = world.start(7, options, &[]);
     old.until("owner");
     old.signal(Signal::SIGKILL);
     old.wait_for_exit();
     let mut renumbered = start_as(world, "9", options);
-    assert_eq!(renumbered.wait_for_exit().0, Some(5));
-    renumbered.seen.last().unwrap()["error"].clone()
+    let (code, printed) = renumbered.wait_for_exit();
+    assert_eq!(code, Some(5), "{printed}");
+    printed
 }
 
 #[test]
 fn refusal_names_the_old_number_with_which_the_host_gets_its_disk_back() {
     retry_if_late(|| {
         let world = World::new();
-        let error = refusal_after_a_change(&world, &[]);
-        let message = error["message"].as_str().unwrap();
-        assert!(message.contains("node 7, but this is node 9"), "{error}");
-        let (_, advice) = error["next"]
-            .as_str()
-            .unwrap()
-            .split_once("--node ")
-            .unwrap();
+        let printed = refusal_after_a_change(&world, &[]);
+        assert!(printed.contains("node 7, but this is node 9"), "{printed}");
+        let (_, advice) = printed.split_once("--node ").unwrap();
         start_as(&world, advice.split_once('.').unwrap().0, &[]).until("owner");
     });
 }
@@ -48,9 +44,8 @@ fn new_number_works_once_another_host_has_taken_the_disk() {
     retry_if_late(|| {
         let (world, options) = (World::new(), ["--wait", "--log=disk"]);
         world.create_log("qctl");
-        let error = refusal_after_a_change(&world, &options);
-        let next = error["next"].as_str().unwrap();
-        assert!(next.contains("let another host take the disk"), "{next}");
+        let printed = refusal_after_a_change(&world, &options);
+        assert!(printed.contains("let another host take"), "{printed}");
         let mut other = world.start(2, &options, &["true"]);
         assert_eq!(other.wait_for_exit().0, Some(0));
         start_as(&world, "9", &options).until("owner");

@@ -75,10 +75,9 @@ fn command_that_stays_frozen_for_an_erased_log_says_so_until_the_end() {
         let remark = until_told_why_frozen(&mut owner);
         assert!(remark.contains("qctl log create iscsi://"), "{remark}");
         owner.signal(Signal::SIGTERM);
-        owner.assert_exits_as_lost();
-        let error = &owner.seen.last().unwrap()["error"];
-        let message = error["message"].as_str().unwrap();
-        assert!(message.contains("thawed: the quorum log on"), "{error}");
+        let (code, printed) = owner.wait_for_exit();
+        assert_eq!(code, Some(106), "{printed}");
+        assert!(printed.contains("thawed: the quorum log on"), "{printed}");
     });
 }
 

@@ -24,6 +24,12 @@ fn claim(world: &World, node: u32, term_id: u64) -> Log<FileStorage> {
         .unwrap()
 }
 
+/// Returns the text without the last line that only the toolkit prints.
+fn listing(world: &World) -> String {
+    let text = String::from_utf8(world.output("log history q").stdout).unwrap();
+    text.replace("only the full program decodes a cluster's changes\n", "")
+}
+
 #[test]
 fn terms_show_how_they_began_and_where_some_are_missing() {
     let world = World::with_log();
@@ -34,11 +40,14 @@ fn terms_show_how_they_began_and_where_some_are_missing() {
     }
     world.claim(3).park().unwrap();
     let owner = claim(&world, 1, 5);
-    assert_snapshot!(String::from_utf8(world.output("log history q").stdout).unwrap(), @r"
+    assert_snapshot!(listing(&world), @r"
     EPOCH     TIME                      EVENT
     1         1970-01-01T00:00:01.000Z  node 1 on host 1: first
+    1         -                           ended cleanly
     2-3       1970-01-01T00:00:02.000Z  node 2 on host 2: hand-over
-    4         1970-01-01T00:00:03.000Z  node 2 on host 2: restart
+    3         -                           ended without recording a clean stop
+    4         1970-01-01T00:00:03.000Z  node 2 on host 2: recovery
+    4         -                           ended without recording a clean stop
     5         1970-01-01T00:00:04.000Z  node 1 on host 1: takeover
     6         -                         gap: version 0.1.4 or earlier, or a salvage, kept no terms
     7         1970-01-01T00:00:05.000Z  node 1 on host 1: hand-over
@@ -67,16 +76,51 @@ fn the_terms_that_a_release_recorded_are_listed_and_continued() {
     assert!(unpacked.unwrap().success());
     assert_eq!(world.code("log verify q"), 0);
     claim(&world, 2, 5).park().unwrap();
-    assert_snapshot!(String::from_utf8(world.output("log history q").stdout).unwrap(), @r"
+    assert_snapshot!(listing(&world), @r"
     EPOCH     TIME                      EVENT
     1         2027-01-03T08:57:35.162Z  node 1 on vm: first
     2         2027-01-03T08:57:35.746Z  node 2 on vm: hand-over
     3         2027-01-03T08:57:37.195Z  node 1 on vm: takeover
     4         2027-01-03T08:57:38.329Z  node 1 on vm: restart
+    4         -                           ended without recording a clean stop
     5         1970-01-01T00:00:05.000Z  node 2 on host 2: takeover
+    5         -                           ended cleanly
 
     the last owner, node 2, has handed the log over
     ");
+}
+
+/// The image is a log on which 0.1.5 had the first term and 0.1.6 the others, with a salvage. The
+/// last term is again that of 0.1.5, whose superblocks have no details. Never regenerate it.
+#[test]
+fn stored_details_are_listed_and_outlast_a_term_of_0_1_5() {
+    let world = World::new();
+    std::fs::write(world.path("q.gz"), include_bytes!("0.1.6-history.gz")).unwrap();
+    let unpacked = Command::new("gunzip").arg(world.path("q.gz")).status();
+    assert!(unpacked.unwrap().success());
+    let story = || {
+        let (history, _) = world.document("log history q");
+        let fields = ["cause", "ended", "exit_status"];
+        let terms = history["terms"].as_array().unwrap().iter().take(7);
+        json!(Vec::from_iter(
+            terms.map(|term| fields.map(|name| &term[name]))
+        ))
+    };
+    let expected = json!([
+        ["first", "clean", null],
+        ["hand-over", "exited", 139],
+        ["failover", "hand-over", 143],
+        ["hand-over", "interrupted", null],
+        ["takeover", "stopped", 143],
+        ["hand-over", "exited", 3],
+        ["failover", "clean", null],
+    ]);
+    assert_eq!(story(), expected);
+    // These claims overwrite every superblock of the image.
+    for term_id in 1..=8 {
+        claim(&world, 2, term_id);
+    }
+    assert_eq!(story(), expected);
 }
 
 #[test]

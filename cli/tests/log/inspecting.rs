@@ -5,7 +5,7 @@ use crate::shown::CliFixture as _;
 use insta::assert_snapshot;
 use qlog::storage::MemoryStorage;
 use qlog::{Cluster, Format, Storage as _};
-use quorum::block::partitions;
+use quorum_arbiter::block::partitions;
 use serde_json::Value;
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;

@@ -7,6 +7,7 @@
 //! * [`site`], [`command_record`]: what the next start needs to clean up after a kill.
 //! * [`quorum_log`]: the log that the owner claims and parks in (`--log`).
 //! * [`other_times`], [`retime`]: refusing a log with other times, and `qctl log retime`.
+//! * [`erasing`]: the advice for a disk with the signature of other cluster software.
 //! * [`events`]: the name, fields and message of every event.
 //! * [`event_text`]: converts the arbiter's notices to those events.
 //! * [`record`], [`timeline`], [`printer`]: timestamped events, printed as JSON or text on a
@@ -17,6 +18,7 @@
 
 mod again;
 mod command_record;
+mod erasing;
 mod event_text;
 mod events;
 mod live_status;

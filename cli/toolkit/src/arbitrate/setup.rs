@@ -13,7 +13,6 @@ use crate::common::exit::{Exit, Failure};
 pub(crate) use crate::common::named::ProfileArg;
 use crate::common::output::print_warning;
 use crate::common::words::quoted;
-use crate::disk::erasing;
 use quorum_arbiter::arbiter::{Settings, WatchdogOptions};
 use quorum_arbiter::internal::advice::unmount_caution;
 use quorum_arbiter::internal::exclusion::PendingProof;
@@ -253,7 +252,7 @@ fn refusal_beside(error: SetupError, disk: &str, running: Option<u32>) -> Failur
         (SetupError::SharedContent(content), _) => Failure::new(
             Exit::Foreign,
             error.to_string(),
-            erasing::advice(disk, *content),
+            super::erasing::advice(disk, *content),
         ),
         _ => refusal(error),
     }

@@ -3,7 +3,7 @@
 //! * [`opening`], [`session`]: opens a disk by name, applies timeouts and reports attentions.
 //! * [`nexus_lock`]: serialises the use of this host's single iSCSI nexus for changes.
 //! * [`condition`], [`diff`], [`view`], [`json`]: a disk's state and its changes, as text and JSON.
-//! * [`recorded`], [`contents`], [`erasing`]: the log and the other formats on the disk.
+//! * [`recorded`], [`contents`]: the log and the other formats on the disk.
 //! * [`guard`], [`plan`], [`change`]: safety guards, confirmation, and executing a change.
 //! * [`aptpl`], [`temporary_key`]: the APTPL bit of a REGISTER; keys that last for one command.
 //! * [`admission`], [`exclusion`]: the tests that a quorum disk must pass.
@@ -22,7 +22,6 @@ pub(crate) mod check;
 pub mod condition;
 pub(crate) mod contents;
 pub(crate) mod diff;
-pub(crate) mod erasing;
 pub mod exclusion;
 pub(crate) mod freeing;
 pub(crate) mod guard;

@@ -27,7 +27,9 @@ pub(in crate::arbitrate) fn failure_from_start_error(error: &StartError) -> Fail
                 Some(_) | None => format!(
                     "a host can run only one arbiter per nexus; stop the other one first, or use \
                      another path. Processes that its command left running also hold the lock; \
-                     list them with `fuser -v {}`",
+                     list them with `fuser -v {}`. If the other one uses a different disk, both \
+                     disks report one WWID, as those of two tgt servers do by default; give each \
+                     its own on the target",
                     path.display()
                 ),
             },

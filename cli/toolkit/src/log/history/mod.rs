@@ -51,8 +51,8 @@ why it began:
   recovery    the same node had the previous term, and did not
   retime      `qctl log retime` had the log
 Times are those of each owner's clock, so a gap between two hosts' terms is
-only as exact as their clocks. As an owner, version 0.1.5 keeps only the start
-of each term, and earlier versions erase the list. For a cluster's log, the full
+only as exact as their clocks. As an owner, version 0.1.5 records only the start
+of a term, and earlier versions erase the list. For a cluster's log, the full
 program also lists the changes that are still in it, without any secret.
 
 It only reads, and works while another node owns the disk, except under a

@@ -7,7 +7,7 @@ use quorum_arbiter::internal::classify::{Content, SEARCHED_MIB};
 use std::path::Path;
 
 /// Returns the next step after `disk` was refused for `content`.
-pub(crate) fn advice(disk: &str, content: Content) -> String {
+pub(super) fn advice(disk: &str, content: Content) -> String {
     let name = quoted(disk);
     let zero = |device: &str| {
         format!("dd if=/dev/zero of={device} bs=1M count={SEARCHED_MIB} conv=notrunc,fsync")
