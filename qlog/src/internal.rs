@@ -12,7 +12,7 @@ pub use crate::recover::survey::{Replacement, Survey, SurveyedEnd, is_damage, su
 pub use crate::state::admission::Admission;
 pub use crate::state::checkpoint::{checked_snapshot, force_checkpoint};
 pub use crate::state::reader::read_store;
-pub use crate::state::replay::{StateReplay, catch_up, try_unconfirmed};
+pub use crate::state::replay::{StateReplay, catch_up, try_checkpoint, try_unconfirmed};
 pub use crate::state::store::{format_store, open_store};
 pub use crate::state::usage::usage_of;
 pub use crate::terms::{

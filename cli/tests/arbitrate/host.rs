@@ -11,7 +11,7 @@ use std::process::{Command, Output, Stdio};
 
 impl World {
     /// Runs `qctl disk VERB` on this host.
-    fn disk_verb(&self, arguments: &[&str]) -> Output {
+    pub(super) fn disk_verb(&self, arguments: &[&str]) -> Output {
         let mut qctl = Command::new(env!("CARGO_BIN_EXE_qctl"));
         qctl.args(["--json", "disk"]).args(arguments);
         qctl.arg("--host-files").arg(self.directory());
@@ -19,7 +19,7 @@ impl World {
     }
 }
 
-fn document(output: &Output) -> Value {
+pub(super) fn document(output: &Output) -> Value {
     let document = serde_json::from_slice(&output.stdout).unwrap();
     crate::schema::assert_schema_valid(&document);
     document
@@ -206,7 +206,7 @@ fn a_simulated_host_opens_no_watchdog() {
 }
 
 #[test]
-fn an_election_is_listed_but_never_signalled() {
+fn an_election_is_listed_under_its_own_disk() {
     use quorum::election::{State, StateError};
 
     #[derive(Default)]
@@ -242,6 +242,6 @@ fn an_election_is_listed_but_never_signalled() {
     });
     assert_eq!(listed["by"], "election");
     assert_eq!(listed["node"], 7);
-    let refused = qctl(&["hand-over", listed["wwid"].as_str().unwrap()]);
-    assert!(format!("{refused:?}").contains("no `qctl arbitrate` process"));
+    let refused = qctl(&["hand-over", "another-disk"]);
+    assert!(format!("{refused:?}").contains("no `qctl arbitrate` process or election"));
 }

@@ -56,6 +56,12 @@ impl MarkWatch {
         self.read(storage)
     }
 
+    /// Returns the node that the newest superblock's mark is meant for, if it names one.
+    #[must_use]
+    pub fn successor(&self) -> Option<u8> {
+        Some(self.newest.as_ref()?.successor?.get())
+    }
+
     /// Returns the watermark of the newest superblock, which for a mark is the end of the log.
     #[must_use]
     pub fn watermark(&self) -> Option<crate::Lsn> {

@@ -4,6 +4,7 @@
 
 use quorum_core::arbitration::Mode;
 use quorum_sim::arbitration::internal::FurtherCounts;
+use quorum_sim::counts::Counts;
 use quorum_sim::plan::{FixedParameters, Plan};
 use quorum_sim::run::{Campaign, run};
 use quorum_sim::world::TimelineDetail;
@@ -169,6 +170,22 @@ fn few_san_worlds_are_excused_and_their_promises_are_tested() {
     let counts = FurtherCounts::of(&campaign.counts);
     assert!(counts.san.excused * 20 <= counts.san.worlds, "{counts:?}");
     assert!(counts.pauses_survived * 2 > counts.san.worlds, "{counts:?}");
+}
+
+#[test]
+fn some_worlds_name_successors_and_announce_withdrawals() {
+    let asked = options_for_mode(Mode::Persistent);
+    let names_successors = |seed: &u64| Plan::of(*seed, &asked).to_string().contains("successors");
+    let mut counts = Counts::default();
+    for seed in (1..).filter(names_successors).take(12) {
+        counts.add(&assert_campaign_passes(seed, asked, 1).counts);
+    }
+    let turns = FurtherCounts::of(&counts).turns;
+    let hand_overs = turns
+        .iter()
+        .filter(|(name, _)| name.starts_with("hand-over"));
+    let reached = hand_overs.filter(|(_, count)| *count > 0);
+    assert_eq!(reached.count(), 2, "{turns:?}");
 }
 
 /// `.ci/long` replaces this seed with a fresh one.

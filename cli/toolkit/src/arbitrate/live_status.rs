@@ -8,6 +8,7 @@ use super::record::{Record, What};
 use crate::metrics::{Histogram, Page, as_f64};
 use quorum_arbiter::arbiter::{Ownership, now};
 use quorum_arbiter::internal::presence::{CHALLENGER_EXPIRY, Presence};
+use quorum_protocol::arbitration::internal::is_canary;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -133,10 +134,12 @@ impl LiveStatus {
             What::Removed { registration, .. } => {
                 state.removed += 1;
                 if let Some(node) = registration.node.filter(|node| *node != record.node) {
-                    changed = state
-                        .challengers
-                        .insert(node, record.monotonic_ns)
-                        .is_none();
+                    let challengers = &mut state.challengers;
+                    changed = if registration.key.parse().is_ok_and(is_canary) {
+                        challengers.remove(&node).is_some()
+                    } else {
+                        challengers.insert(node, record.monotonic_ns).is_none()
+                    };
                 }
             }
             What::Stopped { .. } => {
@@ -158,6 +161,13 @@ impl LiveStatus {
         }
         state.presence.waiting = state.challengers.keys().copied().collect();
         changed
+    }
+
+    /// Ends the term before the arbiter reports that it has stopped.
+    pub(super) fn end_term(&self) {
+        let mut state = self.lock();
+        (state.stage, state.ownership) = (Stage::Over, None);
+        Stage::Over.name().clone_into(&mut state.presence.state);
     }
 
     /// Returns the data for the presence file, which shows the disks that this machine holds.

@@ -1,5 +1,5 @@
-//! `qctl disk hand-over`: cleanly stops the local arbiter that owns a disk, so that the next node
-//! takes it.
+//! `qctl disk hand-over`: cleanly ends the term of the local `arbitrate` or election that owns a
+//! disk, so that the next node takes it.
 
 use super::held::{Host, format_nodes};
 use super::session::{DiskArg, Session};
@@ -10,6 +10,7 @@ use crate::common::{Context, clock};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use quorum_arbiter::internal::hand_over::RequestFile;
 use quorum_arbiter::internal::presence::{self, Presence, Program};
 use quorum_protocol::arbitration::KeyParts;
 use schemars::JsonSchema;
@@ -28,13 +29,18 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// `qctl disk hand-over`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
-The owner's command is first stopped cleanly, as on TERM. With a log
+The command of `qctl arbitrate` is first stopped cleanly, as on TERM. With a log
 (arbitrate --log), the next node takes the disk immediately; otherwise it does
 so after its challenge wait. The previous owner contends again if it has
 --again, and exits otherwise.
 
-If several nodes are waiting, the fastest takes the disk. With --to, the command
-refuses a node that is not waiting, and exits with 24 if another node wins.
+A program that uses quorum::election gets no signal: its `lost` fires. The next
+node leads without a challenge wait if the program gives up its leader in time.
+
+Without --to, the fastest waiting node takes the disk. With --to, the command
+refuses a node that is not waiting, and the owner keeps all other nodes out. If
+the named node has died, another one takes the disk after a few challenge
+waits, and the command exits with 24.
 
 Examples:
   qctl disk held                                      list the held disks
@@ -44,7 +50,7 @@ pub(crate) struct Args {
     /// The disk, as `qctl disk held` prints it, or its WWID
     #[arg(value_name = "DISK")]
     disk: String,
-    /// The intended new owner, which must already be waiting for the disk
+    /// The new owner, which must already be waiting for the disk
     #[arg(long, value_name = "NODE", value_parser = clap::value_parser!(u8).range(1..))]
     to: Option<u8>,
     /// Timeout for the whole hand-over
@@ -59,24 +65,28 @@ impl Args {
     /// Hands the disk over and reports the new owner.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let dir = self.host.runtime_dir();
-        let owner = self.find_local_owner(&dir)?;
-        self.ensure_target_is_waiting(&owner)?;
+        let (program, owner) = self.find_local_owner(&dir)?;
+        self.ensure_target_is_waiting(program, &owner)?;
         let end = clock::since_boot() + self.within;
-        stop(&owner)?;
-        while presence::list(&dir, Program::Arbitrate)
+        let request = self.ask_to_stop(&dir, program, &owner)?;
+        while presence::list(&dir, program)
             .iter()
             .any(|left| left.pid == owner.pid && left.key == owner.key)
         {
             if clock::since_boot() >= end {
                 return Err(Failure::new(
                     Exit::TimedOut,
-                    format!("process {} was asked to stop but has not exited", owner.pid),
+                    format!(
+                        "process {} was asked to give the disk up, but has not finished",
+                        owner.pid
+                    ),
                     "qctl disk held   (shows the progress)",
                 )
                 .outcome(Outcome::Unknown));
             }
             std::thread::sleep(POLL_INTERVAL);
         }
+        drop(request);
         let node = wait_for_next_owner(&owner, end, context)?;
         let report = HandedOver {
             disk: owner.disk.clone(),
@@ -86,8 +96,18 @@ impl Args {
         match self.to {
             Some(wanted) if wanted != node => Err(Failure::new(
                 Exit::Conflict,
-                format!("node {node} took the disk before node {wanted} could"),
-                format!("on node {node}: qctl disk hand-over DISK --to {wanted}"),
+                if owner.takes_requests {
+                    format!("node {wanted} did not take the disk in time, so node {node} has it")
+                } else {
+                    format!(
+                        "node {node} took the disk before node {wanted} could, because the owner \
+                         ran an older version, which keeps no node out"
+                    )
+                },
+                format!(
+                    "check that node {wanted} is running; then on node {node}: qctl disk \
+                     hand-over DISK --to {wanted}"
+                ),
             )
             .outcome(Outcome::Done)
             .with_report(report)),
@@ -99,20 +119,21 @@ impl Args {
     }
 
     /// Finds the arbiter on this host that owns the disk.
-    fn find_local_owner(&self, dir: &Path) -> Result<Presence, Failure> {
+    fn find_local_owner(&self, dir: &Path) -> Result<(Program, Presence), Failure> {
         let link = |name: &str| Path::new(name).canonicalize().ok();
         let is_match = |presence: &Presence| {
             let same_node = link(&self.disk).is_some_and(|node| link(&presence.disk) == Some(node));
             presence.disk == self.disk || presence.wwid == self.disk || same_node
         };
-        let found = presence::list(dir, Program::Arbitrate)
-            .into_iter()
-            .filter(is_match);
-        let mut found: Vec<Presence> = found.collect();
-        let at = found.iter().position(|presence| presence.state == "owner");
+        let mut found = Vec::new();
+        for program in [Program::Arbitrate, Program::Election] {
+            let all = presence::list(dir, program).into_iter();
+            found.extend(all.filter(is_match).map(|presence| (program, presence)));
+        }
+        let at = found.iter().position(|(_, it)| it.state == "owner");
         match (at, found.first()) {
             (Some(at), _) => Ok(found.swap_remove(at)),
-            (None, Some(other)) => Err(Failure::new(
+            (None, Some((_, other))) => Err(Failure::new(
                 Exit::Conflict,
                 format!(
                     "this machine does not own {} (state: {})",
@@ -126,7 +147,7 @@ impl Args {
             (None, None) => Err(Failure::new(
                 Exit::NoSuch,
                 format!(
-                    "no `qctl arbitrate` process on this machine is using {}",
+                    "no `qctl arbitrate` process or election on this machine is using {}",
                     self.disk
                 ),
                 "qctl disk held   (lists this machine's disks)",
@@ -136,7 +157,7 @@ impl Args {
 
     /// Fails unless the node named by `--to` is waiting for the disk. A node that is not waiting
     /// would not take it.
-    fn ensure_target_is_waiting(&self, owner: &Presence) -> Result<(), Failure> {
+    fn ensure_target_is_waiting(&self, program: Program, owner: &Presence) -> Result<(), Failure> {
         let Some(wanted) = self.to else {
             return Ok(());
         };
@@ -144,18 +165,60 @@ impl Args {
             return Ok(());
         }
         let waiting = match owner.waiting.as_slice() {
-            [] => "no node has contended for it in the last minute".to_owned(),
+            [] if owner.key.is_none() => {
+                return Err(Failure::new(
+                    Exit::NoSuch,
+                    "a SCSI-2 disk does not show which nodes are waiting for it",
+                    "omit --to",
+                ));
+            }
+            [] => "neither is any other".to_owned(),
             waiting => format!("waiting: {}", format_nodes(waiting)),
         };
         Err(Failure::new(
             Exit::NoSuch,
             format!("node {wanted} is not waiting for this disk; {waiting}"),
-            format!("on node {wanted}: qctl arbitrate DISK --wait"),
+            match program {
+                Program::Arbitrate => format!("on node {wanted}: qctl arbitrate DISK --wait"),
+                Program::Election => format!("start the program on node {wanted}"),
+            },
         ))
+    }
+
+    /// Asks the owner to end its term. A request stays in force as long as the result.
+    fn ask_to_stop(
+        &self,
+        dir: &Path,
+        program: Program,
+        owner: &Presence,
+    ) -> Result<Option<RequestFile>, Failure> {
+        match (program, self.to, owner.takes_requests) {
+            (Program::Arbitrate, None, _) | (Program::Arbitrate, _, false) => {
+                signal(owner).map(|()| None)
+            }
+            (Program::Election, _, false) => Err(Failure::new(
+                Exit::Unsupported,
+                format!(
+                    "process {} was built with a library that takes no request for a hand-over",
+                    owner.pid
+                ),
+                "make the program resign, or rebuild it with version 0.1.6 or later",
+            )),
+            (Program::Arbitrate | Program::Election, to, true) => {
+                let created = RequestFile::create(dir, owner, to);
+                created.map(Some).map_err(|error| {
+                    Failure::new(
+                        Exit::CannotOpen,
+                        format!("cannot put the request into {}: {error}", dir.display()),
+                        "run this command as root, or as the user that owns the process",
+                    )
+                })
+            }
+        }
     }
 }
 
-fn stop(owner: &Presence) -> Result<(), Failure> {
+fn signal(owner: &Presence) -> Result<(), Failure> {
     let signal = if owner.contends_again {
         Signal::SIGUSR2
     } else {
@@ -191,9 +254,11 @@ fn wait_for_next_owner(owner: &Presence, end: Duration, context: &Context) -> Re
         match Session::open_to_inspect(&disk, context).and_then(|mut session| session.read()) {
             Ok(reading) => {
                 let holder = reading.state.reservation.and_then(|held| held.key);
-                let node = holder.and_then(KeyParts::decode).map(|parts| parts.node.0);
-                if let Some(node) = node.filter(|node| *node != owner.node) {
-                    return Ok(node);
+                let is_new = holder.map(|key| key.to_string()) != owner.key;
+                match holder.and_then(KeyParts::decode).map(|parts| parts.node.0) {
+                    Some(node) if node != owner.node => return Ok(node),
+                    Some(_) if is_new => return Err(taken_back(owner)),
+                    Some(_) | None => {}
                 }
             }
             Err(failure) => why = failure.message,
@@ -206,6 +271,18 @@ fn wait_for_next_owner(owner: &Presence, end: Duration, context: &Context) -> Re
         "start qctl arbitrate --wait on the node that should take the disk",
     )
     .outcome(Outcome::Done))
+}
+
+fn taken_back(owner: &Presence) -> Failure {
+    Failure::new(
+        Exit::TimedOut,
+        format!(
+            "no other node has taken {}, so this node has taken it again",
+            owner.disk
+        ),
+        "check that the node that should take the disk is running and can reach it",
+    )
+    .outcome(Outcome::Done)
 }
 
 /// A disk that this machine has handed over to another machine.

@@ -125,7 +125,7 @@ struct HeldDisk<'a> {
     node: u8,
     #[schemars(with = "Option<json::Key>")]
     key: Option<&'a str>,
-    /// The nodes that have asked for the disk within the last minute.
+    /// The nodes that have asked for the disk within the last minute, and have not stopped cleanly.
     #[schemars(inner(range(min = 1)))]
     waiting: &'a [u8],
     by: Program,

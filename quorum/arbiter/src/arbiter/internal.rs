@@ -121,8 +121,8 @@ pub fn allow_opening(arbiter: &Arbiter) {
     arbiter.requests.may_open.store(true, Ordering::Release);
 }
 
-/// Makes a later [`Arbiter::release`] or [`Arbiter::park`] keep all nodes but `node` out, until that
-/// has taken the disk or has had time to. It has no effect under SCSI-2.
+/// Makes a later [`Arbiter::release`] or [`Arbiter::park`] keep all nodes but `node` out, until
+/// that has taken the disk or has had time to. It has no effect under SCSI-2.
 pub fn name_successor(arbiter: &Arbiter, node: u8) {
     arbiter.requests.successor.store(node, Ordering::Release);
 }

@@ -11,8 +11,8 @@
 use super::alarm::Alarm;
 use qlog::internal::MarkWatch;
 use qlog::{Parked, Root};
-use quorum_protocol::arbitration::internal::{LogQuery, Message};
-use quorum_protocol::arbitration::{Input, ParkedMark};
+use quorum_protocol::arbitration::internal::{LogQuery, Message, is_mark_for};
+use quorum_protocol::arbitration::{Input, NodeNumber, ParkedMark};
 use scsi::reservation::Key;
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, SyncSender, sync_channel};
@@ -80,6 +80,7 @@ impl LogReader {
     /// Fails if the thread cannot be spawned.
     pub(super) fn start(
         log: Box<dyn QuorumLog>,
+        node: NodeNumber,
         claimed: ClaimedIncarnation,
         answers: Sender<Message>,
         alarm: Arc<Alarm>,
@@ -87,7 +88,7 @@ impl LogReader {
         let (queries, queries_in) = sync_channel(QUERIES_MAX);
         std::thread::Builder::new()
             .name(String::from("librarian"))
-            .spawn(move || serve_queries(log, &claimed, &queries_in, &answers, &alarm))?;
+            .spawn(move || serve_queries(log, node, &claimed, &queries_in, &answers, &alarm))?;
         Ok(Self { queries })
     }
 
@@ -100,6 +101,7 @@ impl LogReader {
 
 fn serve_queries(
     mut log: Box<dyn QuorumLog>,
+    node: NodeNumber,
     claimed: &ClaimedIncarnation,
     queries_in: &Receiver<LogQuery>,
     answers: &Sender<Message>,
@@ -114,6 +116,8 @@ fn serve_queries(
                     Some(storage) => watch.read(storage),
                     None => log.root().ok().and_then(|root| root.parked),
                 };
+                let successor = watch.successor().map(NodeNumber);
+                let parked = parked.filter(|_| is_mark_for(node, successor));
                 let end = watch.watermark();
                 let parked = parked.filter(|_| end.is_none_or(|end| log.accepts_hand_over(end)));
                 let mark = parked.and_then(parked_mark_of);

@@ -2,8 +2,8 @@
 
 use super::log_paths::LogPaths;
 use quorum_protocol::Instant;
-use quorum_protocol::arbitration::KeyMarks;
 use quorum_protocol::arbitration::internal::Request;
+use quorum_protocol::arbitration::{KeyMarks, NodeNumber};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -14,6 +14,8 @@ pub(super) struct Requests {
     fed_at: AtomicU64,
     pub(super) release: AtomicBool,
     pub(super) may_open: AtomicBool,
+    /// The number of a newly named successor, or 0.
+    pub(super) successor: AtomicU8,
     pub(super) park: AtomicBool,
     pub(super) handed_over: AtomicBool,
     pub(super) disk_was_reset: AtomicBool,
@@ -43,9 +45,11 @@ impl Requests {
         let take = |flag: &AtomicBool| flag.swap(false, Ordering::AcqRel);
         let fed_at = Duration::from_nanos(self.fed_at.load(Ordering::Acquire));
         let marks = || KeyMarks::from_bits(self.marks.load(Ordering::Acquire));
-        // A client allows opening before it releases, so the release is read first.
-        let releases = take(&self.release);
+        // A client allows opening or names a successor before it gives up, so that is read first.
+        let (releases, parks) = (take(&self.release), take(&self.park));
+        let successor = self.successor.swap(0, Ordering::AcqRel);
         let all = [
+            (successor != 0).then_some(Request::NameSuccessor(NodeNumber(successor))),
             take(&self.may_open).then_some(Request::AllowOpening),
             take(&self.end_term).then_some(Request::EndTerm),
             take(&self.disk_was_reset).then_some(Request::DiskWasReset),
@@ -55,7 +59,7 @@ impl Requests {
             take(&self.is_unreached).then_some(Request::SetReachable(false)),
             (self.has_marks.load(Ordering::Acquire)).then(|| Request::SetMarks(marks())),
             Some(Request::Fed(Instant::since_zero(fed_at))),
-            take(&self.park).then_some(Request::Park),
+            parks.then_some(Request::Park),
             take(&self.handed_over).then_some(Request::HandedOver),
             releases.then(|| Request::Release {
                 unresolved_write: log_paths.unresolved_write(),

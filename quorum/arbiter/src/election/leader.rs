@@ -2,9 +2,10 @@
 
 use super::callbacks::Callbacks;
 use super::pending::{self, Pending};
-use super::queue::{Queue, Request};
+use super::queue::{Queue, Request, Work};
+use super::stopwatch::{Call, time};
 use super::term::Message;
-use super::{Error, ErrorKind, State, Usage, lock};
+use super::{Committed, Error, ErrorKind, InDoubt, State, Usage, lock};
 use crate::arbiter::{Ownership, now};
 use qlog::Layout;
 use qlog::internal::usage_of;
@@ -55,19 +56,42 @@ impl<S: State + 'static> Leader<S> {
     /// state is then rebuilt; see [`State::REJECTS_WITHOUT_CHANGE`].
     ///
     /// # Errors
-    /// After [`ErrorKind::OutcomeUnknown`] the record may be durable. After any other it is not.
-    /// That is also the error if `then` panics.
+    /// After [`ErrorKind::OutcomeUnknown`] the record may be durable, which
+    /// [`Election::settle`](super::Election::settle) finds out. That is also the error if `then`
+    /// panics. After any other error the record is not durable.
     pub fn commit<T: Send + 'static>(
         &self,
         record: impl Into<Vec<u8>>,
         then: impl FnOnce(&S) -> T + Send + 'static,
     ) -> Pending<Result<T, Error>> {
-        let interrupted = Error::new(ErrorKind::OutcomeUnknown, "the term ended during a commit")
-            .advise("read the next leader's state before repeating it");
-        self.submit(Some(record.into()), then, interrupted)
-            .outside_of(self.callbacks, || {
-                Err(Error::nested_wait(ErrorKind::OutcomeUnknown))
-            })
+        self.submit_record(record.into(), move |state, _| then(state))
+    }
+
+    /// Like [`Self::commit`], and also returns the commit's position. Pass that to
+    /// [`Election::read_at`](super::Election::read_at) on any node to read your own write.
+    ///
+    /// # Errors
+    /// As for [`Self::commit`].
+    pub fn commit_with_position<T: Send + 'static>(
+        &self,
+        record: impl Into<Vec<u8>>,
+        then: impl FnOnce(&S) -> T + Send + 'static,
+    ) -> Pending<Result<Committed<T>, Error>> {
+        self.submit_record(record.into(), move |state, position| Committed {
+            value: then(state),
+            position,
+        })
+    }
+
+    /// Stores a snapshot now, instead of when the log needs room. After `Ok`, no node needs an
+    /// earlier snapshot or record again, so the code that decodes their formats can go. Every
+    /// follower restores the snapshot, and one that cannot fails with [`ErrorKind::BadLog`].
+    ///
+    /// # Errors
+    /// [`ErrorKind::Rejected`] if the snapshot is too large or cannot be restored. Any other error
+    /// is [transient](Error::is_transient). No error changes the state.
+    pub fn checkpoint(&self) -> Pending<Result<(), Error>> {
+        self.submit_without_record(Work::Checkpoint, |_| ())
     }
 
     /// Returns what `view` makes of the state, which includes every commit that any leader has
@@ -79,10 +103,7 @@ impl<S: State + 'static> Leader<S> {
         &self,
         view: impl FnOnce(&S) -> T + Send + 'static,
     ) -> Pending<Result<T, Error>> {
-        self.submit(None, view, Error::not_leader("the term has ended"))
-            .outside_of(self.callbacks, || {
-                Err(Error::nested_wait(ErrorKind::InvalidInput))
-            })
+        self.submit_without_record(Work::Read, view)
     }
 
     /// Measures the state, with a snapshot. An event also warns when the log is nearly full.
@@ -91,7 +112,7 @@ impl<S: State + 'static> Leader<S> {
     /// As for [`Self::read`].
     pub fn usage(&self) -> Pending<Result<Usage, Error>> {
         let layout = self.layout;
-        self.read(move |state| usage_of(&layout, state.snapshot().len()))
+        self.read(move |state| usage_of(&layout, time(Call::Snapshot, || state.snapshot()).len()))
     }
 
     /// Returns a number that is constant in this term, and larger in each later one. Send it with
@@ -116,6 +137,9 @@ impl<S: State + 'static> Leader<S> {
 
     /// Waits for the end of the term, and returns the reason. Work that the disk cannot fence must
     /// then end within the [stop time](super::Timing::stop_time), which is 300 ms by default.
+    ///
+    /// `qctl disk hand-over` also ends a term. The successor then leads sooner if you resign once
+    /// your work has stopped, or drop the leader within the stop time.
     pub fn lost(&self) -> Pending<Error> {
         self.queue.watch_end().outside_of(self.callbacks, || {
             Error::nested_wait(ErrorKind::InvalidInput)
@@ -158,24 +182,63 @@ impl<S: State + 'static> Leader<S> {
         })
     }
 
+    fn submit_record<T: Send + 'static>(
+        &self,
+        record: Vec<u8>,
+        then: impl FnOnce(&S, u64) -> T + Send + 'static,
+    ) -> Pending<Result<T, Error>> {
+        let (callbacks, term) = (self.callbacks, self.fencing_number);
+        let evaluate = move |state: &S, position| {
+            let result = callbacks.run_closure(ErrorKind::OutcomeUnknown, || then(state, position));
+            result.map_err(|panic| panic.doubting(InDoubt::new(term, Some(position))))
+        };
+        let interrupted = Error::interrupted(term, "the term ended during a commit");
+        self.submit(Work::Commit(record), evaluate, interrupted)
+            .outside_of(callbacks, || {
+                Err(Error::nested_wait(ErrorKind::OutcomeUnknown))
+            })
+    }
+
+    fn submit_without_record<T: Send + 'static>(
+        &self,
+        work: Work,
+        view: impl FnOnce(&S) -> T + Send + 'static,
+    ) -> Pending<Result<T, Error>> {
+        let callbacks = self.callbacks;
+        let evaluate = move |state: &S, _| callbacks.run_closure(ErrorKind::Host, || view(state));
+        self.submit(work, evaluate, Error::not_leader("the term has ended"))
+            .outside_of(callbacks, || {
+                Err(Error::nested_wait(ErrorKind::InvalidInput))
+            })
+    }
+
     fn submit<T: Send + 'static>(
         &self,
-        record: Option<Vec<u8>>,
-        view: impl FnOnce(&S) -> T + Send + 'static,
+        work: Work,
+        evaluate: impl FnOnce(&S, u64) -> Result<T, Error> + Send + 'static,
         interrupted: Error,
     ) -> Pending<Result<T, Error>> {
         let (promise, pending) = pending::pair(Err(interrupted));
-        let callbacks = self.callbacks;
-        let on_panic = record
-            .as_ref()
-            .map_or(ErrorKind::Host, |_| ErrorKind::OutcomeUnknown);
-        self.queue.push_request(Request {
-            record,
+        // The writer and the term's thread race for the promise, so a writer that hangs holds up
+        // no caller.
+        let of_writer = Arc::new(Mutex::new(Some(promise)));
+        let of_term = Arc::clone(&of_writer);
+        let request = Request {
+            work,
             evaluate: Box::new(move |state| {
-                let result = state.and_then(|state| callbacks.run(on_panic, || view(state)));
-                Box::new(move || promise.fulfil(result))
+                let result = state.and_then(|(state, position)| evaluate(state, position));
+                Box::new(move || {
+                    let promise = lock(&of_writer).take();
+                    if let Some(promise) = promise {
+                        promise.fulfil(result);
+                    }
+                })
             }),
-        });
+        };
+        let interrupt = move || {
+            let _dropping_reports_it = lock(&of_term).take();
+        };
+        self.queue.push_request(request, Box::new(interrupt));
         pending
     }
 }

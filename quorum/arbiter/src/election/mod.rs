@@ -14,7 +14,7 @@
 //! * Every later leader finds each acknowledged record exactly once.
 //! * A caller gets only results of a state that is durable.
 //! * A node contends only after it has replayed the log, and withdraws when it no longer can.
-//! * A leader that cannot write steps down.
+//! * A leader that cannot write steps down, and with a health timeout also one whose code hangs.
 //! * Nothing is written to a disk unless it is blank or holds this election's log.
 
 mod builder;
@@ -23,15 +23,20 @@ mod campaign;
 mod candidate;
 mod error;
 mod events;
+mod fetcher;
 mod follower;
+mod following;
+mod hand_over;
 mod leader;
 mod log_format;
 mod observer;
+mod outcome;
 mod pending;
 mod presence;
 mod queue;
 mod reading;
 mod replica;
+mod stopwatch;
 mod term;
 mod timing;
 mod writer;
@@ -40,6 +45,7 @@ pub use builder::Builder;
 pub use error::{Error, ErrorKind, Rejection};
 pub use events::Event;
 pub use leader::Leader;
+pub use outcome::{Committed, InDoubt};
 pub use pending::Pending;
 pub use qlog::{State, StateError, Usage};
 pub use quorum_protocol::times::Profile;
@@ -49,7 +55,7 @@ pub use timing::Timing;
 
 use campaign::Campaign;
 use candidate::Candidate;
-use follower::Follower;
+use follower::{Follower, Wanted};
 use std::fmt;
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -110,9 +116,10 @@ impl<S: State + 'static> Election<S> {
     /// Returns what `view` makes of this node's copy of the state, whether or not it leads. `view`
     /// runs on the thread that a campaign also waits for, so it must only compute its result.
     ///
-    /// The copy has only records that no crash or power cut can undo, and normally lags by up to
-    /// 300 ms. If the leader dies, its last commit may appear only with the next term. If the disk
-    /// is unreachable, the last state is returned, so check [`Reading::age`].
+    /// The result comes from memory, and never waits for the disk. [`Reading::age`] says how old
+    /// it is: normally up to 300 ms, but without limit while the disk is unreachable. The copy has
+    /// only records that no crash or power cut can undo, so if the leader dies, its last commit may
+    /// appear only with the next term. [`Self::read_at`] and [`Self::settle`] wait for a commit.
     ///
     /// # Errors
     /// The log cannot be replayed or has never been read, or `view` panicked.
@@ -120,10 +127,62 @@ impl<S: State + 'static> Election<S> {
         &self,
         view: impl FnOnce(&S) -> T + Send + 'static,
     ) -> Pending<Result<Reading<T>, Error>> {
-        self.follower.read(None, view)
+        self.follower.read(Wanted::Any, view)
     }
 
-    /// Like [`Self::read`], but first waits for a record, a checkpoint or a leader that `known`
+    /// Like [`Self::read`], but first waits until this node has reached `position`, which is that
+    /// of a [commit](Leader::commit_with_position) or of another node's reading. It waits out an
+    /// unreachable disk. Dropping the result ends the wait.
+    ///
+    /// # Errors
+    /// The log cannot be replayed, or `view` panicked.
+    pub fn read_at<T: Send + 'static>(
+        &self,
+        position: u64,
+        view: impl FnOnce(&S) -> T + Send + 'static,
+    ) -> Pending<Result<Reading<T>, Error>> {
+        self.follower.read(Wanted::Position(position), view)
+    }
+
+    /// Like [`Self::read`], but first waits until the outcome of `commit` is final. If the state
+    /// then lacks its record, no leader will ever have it, and it is safe to commit it again.
+    ///
+    /// An interrupted write can still arrive until the next leader has claimed the log, so this
+    /// usually **needs some node to campaign**. It waits out an unreachable disk. Dropping the
+    /// result ends the wait.
+    ///
+    /// ```
+    /// # use quorum_arbiter as quorum;
+    /// use quorum::election::{Election, Error, Leader, State};
+    ///
+    /// /// Another thread campaigns again when the term ends.
+    /// fn is_stored<S: State + 'static>(
+    ///     election: &Election<S>,
+    ///     leader: &Leader<S>,
+    ///     record: &str,
+    ///     has_record: fn(&S) -> bool,
+    /// ) -> Result<bool, Error> {
+    ///     let Err(error) = leader.commit(record, |_| ()).wait() else {
+    ///         return Ok(true);
+    ///     };
+    ///     match error.in_doubt() {
+    ///         Some(commit) => Ok(election.settle(commit, has_record).wait()?.value),
+    ///         None => Ok(false),
+    ///     }
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// As for [`Self::read_at`].
+    pub fn settle<T: Send + 'static>(
+        &self,
+        commit: InDoubt,
+        view: impl FnOnce(&S) -> T + Send + 'static,
+    ) -> Pending<Result<Reading<T>, Error>> {
+        self.follower.read(Wanted::Settled(commit), view)
+    }
+
+    /// Like [`Self::read`], but first waits for a change of the state or a leader that `known`
     /// lacks. Dropping the result ends the wait.
     ///
     /// # Errors
@@ -133,7 +192,7 @@ impl<S: State + 'static> Election<S> {
         known: &Reading<K>,
         view: impl FnOnce(&S) -> T + Send + 'static,
     ) -> Pending<Result<Reading<T>, Error>> {
-        self.follower.read(Some(known.with(())), view)
+        self.follower.read(Wanted::OtherThan(known.with(())), view)
     }
 
     /// Returns how long a pause of the disk a term survives, and how quickly a leader must stop.

@@ -1,11 +1,15 @@
-//! Keeps the presence file through which `qctl disk held` shows an election.
+//! Keeps the presence file through which `qctl disk held` shows an election, and through which
+//! `qctl disk hand-over` reaches it.
 
 use super::candidate::Candidate;
 use super::lock;
+use super::term::Message;
 use crate::internal::presence::{CHALLENGER_EXPIRY, Presence, PresenceFile, Program};
 use quorum_protocol::Instant;
 use quorum_protocol::arbitration::Event;
+use quorum_protocol::arbitration::internal::is_canary;
 use std::collections::BTreeMap;
+use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};
 
 pub(super) struct Listing {
@@ -16,7 +20,7 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    pub(super) fn new(candidate: &Candidate) -> Self {
+    pub(super) fn new(candidate: &Candidate, term: Sender<Message>) -> Self {
         let settings = &candidate.settings;
         let presence = Arc::new(Mutex::new(Presence {
             disk: candidate.options.disk.clone(),
@@ -29,13 +33,22 @@ impl Listing {
         }));
         let shown = Arc::clone(&presence);
         let read = move || lock(&shown).clone();
-        let file = PresenceFile::create(&settings.runtime_dir, Program::Election, read);
+        let hand_over = move |successor| {
+            let _term_is_over = term.send(Message::HandOverRequested(successor));
+        };
+        let file = PresenceFile::create(&settings.runtime_dir, Program::Election, read, hand_over);
         file.iter().for_each(PresenceFile::refresh);
         Self {
             presence,
             file,
             challengers: BTreeMap::new(),
         }
+    }
+
+    /// Shows that the term is over, although the arbiter may still wait for a successor.
+    pub(super) fn end_term(&self) {
+        lock(&self.presence).state = "over".to_owned();
+        self.file.iter().for_each(PresenceFile::refresh);
     }
 
     #[expect(
@@ -55,8 +68,13 @@ impl Listing {
             Event::Stopped(_) => presence.state = "over".to_owned(),
             Event::Removed { registration, .. } => {
                 let node = candidate.node_of(registration.key);
-                let other = node.filter(|node| *node != presence.node);
-                self.challengers.extend(other.map(|node| (node, at)));
+                if let Some(node) = node.filter(|node| *node != presence.node) {
+                    if is_canary(registration.key) {
+                        self.challengers.remove(&node);
+                    } else {
+                        self.challengers.insert(node, at);
+                    }
+                }
             }
             _ => {}
         }

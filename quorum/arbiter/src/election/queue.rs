@@ -1,13 +1,15 @@
 //! The work that waits for a term's writer.
 //!
-//! Invariant: no request waits after the term has ended, even if the writer hangs.
+//! Invariant: no caller waits after the term has been given up, even if the writer hangs.
 
-use super::callbacks::ReplayClock;
 use super::pending::{self, Pending, Promise};
+use super::stopwatch::Stopwatch;
 use super::{Error, ErrorKind, lock};
 use crate::arbiter::Ownership;
+use crate::internal::hand_over::Successor;
+use qlog::internal::Ending;
 use std::collections::VecDeque;
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 /// Maximum number of waiting requests.
@@ -20,14 +22,32 @@ const BATCH_BYTES_MAX: usize = 8192;
 /// An upper bound on the bytes that the log adds to a record.
 const RECORD_OVERHEAD_BYTES: usize = 16;
 
-/// Delivers a request's result. If it is dropped instead, the caller gets an error.
+/// Delivers a request's result, unless the request has been interrupted.
 pub(super) type Reply = Box<dyn FnOnce()>;
 
-type Evaluate<S> = Box<dyn FnOnce(Result<&S, Error>) -> Reply + Send>;
+/// Computes a result from the state, and from the position at which followers will have it.
+type Evaluate<S> = Box<dyn FnOnce(Result<(&S, u64), Error>) -> Reply + Send>;
 
-/// A commit, or without a record a read.
+/// Reports the end of the term to a caller, unless it has its result already.
+type Interrupt = Box<dyn FnOnce() + Send>;
+
+pub(super) enum Work {
+    Read,
+    Commit(Vec<u8>),
+    Checkpoint,
+}
+
+impl Work {
+    pub(super) fn take_record(&mut self) -> Option<Vec<u8>> {
+        match self {
+            Self::Commit(record) => Some(std::mem::take(record)),
+            Self::Read | Self::Checkpoint => None,
+        }
+    }
+}
+
 pub(super) struct Request<S> {
-    pub(super) record: Option<Vec<u8>>,
+    pub(super) work: Work,
     pub(super) evaluate: Evaluate<S>,
 }
 
@@ -40,13 +60,15 @@ impl<S> Request<S> {
 /// The writer's next task.
 pub(super) enum Task {
     Claim(Ownership),
-    Park,
+    Park(Ending, Successor),
     Exit,
     /// Serves this many requests. Their records, if any, need as much room as one of `bytes`.
     Serve {
         count: usize,
         bytes: Option<usize>,
     },
+    /// Serves one request for a checkpoint.
+    Checkpoint,
     Idle,
     /// Reports that the last request before a resignation is complete.
     Drained,
@@ -55,14 +77,16 @@ pub(super) enum Task {
 pub(super) struct Queue<S> {
     inner: Mutex<Inner<S>>,
     grown: Condvar,
-    /// Times the writer's replays.
-    pub(super) replay_clock: ReplayClock,
+    /// Times the writer's calls of the program's code.
+    pub(super) stopwatch: Arc<Stopwatch>,
 }
 
 struct Inner<S> {
     /// The tasks from the term's thread, which come before all requests.
     tasks: VecDeque<Task>,
-    requests: VecDeque<Request<S>>,
+    requests: VecDeque<(Request<S>, Interrupt)>,
+    /// For the requests that the writer has begun, and not completed.
+    begun: Vec<Interrupt>,
     /// Whether the leader resigns, and so accepts no further request.
     is_closed: bool,
     is_drained: bool,
@@ -71,18 +95,19 @@ struct Inner<S> {
 }
 
 impl<S> Queue<S> {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(stopwatch: Arc<Stopwatch>) -> Self {
         Self {
             inner: Mutex::new(Inner {
                 tasks: VecDeque::new(),
                 requests: VecDeque::new(),
+                begun: Vec::new(),
                 is_closed: false,
                 is_drained: false,
                 ended: None,
                 end_watchers: Vec::new(),
             }),
             grown: Condvar::new(),
-            replay_clock: ReplayClock::default(),
+            stopwatch,
         }
     }
 
@@ -91,7 +116,7 @@ impl<S> Queue<S> {
         self.grown.notify_one();
     }
 
-    pub(super) fn push_request(&self, request: Request<S>) {
+    pub(super) fn push_request(&self, request: Request<S>, interrupt: Interrupt) {
         let mut inner = lock(&self.inner);
         let refusal = match &inner.ended {
             Some(why) => Error::not_leader_since(why),
@@ -101,7 +126,7 @@ impl<S> Queue<S> {
                 Error::new(ErrorKind::Busy, why).advise("try again when some have completed")
             }
             None => {
-                inner.requests.push_back(request);
+                inner.requests.push_back((request, interrupt));
                 return self.grown.notify_one();
             }
         };
@@ -139,7 +164,16 @@ impl<S> Queue<S> {
     }
 
     pub(super) fn pop_request(&self) -> Option<Request<S>> {
-        lock(&self.inner).requests.pop_front()
+        let mut inner = lock(&self.inner);
+        let (request, interrupt) = inner.requests.pop_front()?;
+        inner.begun.push(interrupt);
+        Some(request)
+    }
+
+    /// Ends the requests that the writer has begun. Those without a reply fail as interrupted.
+    pub(super) fn finish_begun(&self) {
+        let begun = std::mem::take(&mut lock(&self.inner).begun);
+        begun.into_iter().for_each(|interrupt| interrupt());
     }
 
     /// Fails all waiting and future requests. The first reason is kept.
@@ -152,7 +186,7 @@ impl<S> Queue<S> {
         for watcher in watchers {
             watcher.fulfil(why.clone());
         }
-        for request in requests {
+        for (request, _interrupt) in requests {
             request.fail(Error::not_leader_since(&why));
         }
     }
@@ -180,13 +214,18 @@ impl<S> Inner<S> {
             return Task::Drained;
         }
         let (mut count, mut bytes) = (0, None);
-        for request in self.requests.iter().take(BATCH_REQUESTS_MAX) {
-            if let Some(record) = &request.record {
-                let total = record.len() + bytes.map_or(0, |sum| sum + RECORD_OVERHEAD_BYTES);
-                if count > 0 && total > BATCH_BYTES_MAX {
-                    break;
+        for (request, _) in self.requests.iter().take(BATCH_REQUESTS_MAX) {
+            match &request.work {
+                Work::Read => {}
+                Work::Commit(record) => {
+                    let total = record.len() + bytes.map_or(0, |sum| sum + RECORD_OVERHEAD_BYTES);
+                    if count > 0 && total > BATCH_BYTES_MAX {
+                        break;
+                    }
+                    bytes = Some(total);
                 }
-                bytes = Some(total);
+                Work::Checkpoint if count == 0 => return Task::Checkpoint,
+                Work::Checkpoint => break,
             }
             count += 1;
         }

@@ -6,20 +6,25 @@
 use super::campaign::Campaign;
 use super::candidate::Candidate;
 use super::events::{Level, level_of};
-use super::follower::{FollowedLog, Follower};
+use super::follower::{self, FollowedLog, Follower};
+use super::hand_over::RequestedHandOver;
 use super::pending::{Pending, Promise};
 use super::presence::Listing;
 use super::queue::{Queue, Task};
+use super::stopwatch::Call;
 use super::writer::{Claim, Writer};
 use super::{Error, ErrorKind, Leader, State, lock};
-use crate::arbiter::internal::{access_right, has_kept_disk_closed};
+use crate::arbiter::internal::{access_right, has_kept_disk_closed, name_successor};
 use crate::arbiter::{Arbiter, ArbiterEvent, Notice, now};
+use crate::internal::hand_over::Successor;
 use crate::internal::threads;
+use qlog::internal::Ending;
 use quorum_protocol::arbitration::{Event, Stopped};
 use quorum_protocol::internal::outputs::TenancyOutput;
 use quorum_protocol::tenancy::internal::{Setup, pause_after, write_failed, write_succeeded};
 use quorum_protocol::tenancy::{Input, LogPlace, Phase, Tenancy};
 use quorum_protocol::{Instant, Machine as _};
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -37,12 +42,15 @@ pub(super) enum Message {
     WriteFailed(Error),
     /// A write has succeeded after a failure.
     WriteSucceeded,
-    WriterExited,
+    /// The writer has exited, or cannot continue in this term.
+    WriterFailed(Error),
     Resign(Promise<Result<(), Error>>),
-    /// All requests before the resignation are complete, unless this one is in doubt.
-    Drained(Option<Error>),
+    /// All requests before the resignation are complete.
+    Drained,
     LeaderDropped,
     HandOverReported,
+    /// An operator wants another node to lead.
+    HandOverRequested(Successor),
 }
 
 pub(super) struct End {
@@ -75,6 +83,7 @@ struct Term<'a, S> {
     log_error: Option<Error>,
     failure: Option<Error>,
     resignation: Option<Resignation>,
+    requested: Option<RequestedHandOver>,
     /// When the leader last reported that it is healthy.
     fed_at: Arc<Mutex<Instant>>,
 }
@@ -85,7 +94,7 @@ pub(super) fn run<S: State + 'static>(
     follower: &Arc<Follower<S>>,
     campaign: &mut Option<Campaign<S>>,
 ) -> Result<End, Error> {
-    follower.catch_up()?;
+    follower.catch_up(|| campaign.as_ref().is_some_and(Promise::is_abandoned))?;
     let (arbiter, lun, contents) =
         candidate.start_arbiter(|log| Box::new(FollowedLog(log, Arc::clone(follower))))?;
     let (inbox, messages) = channel();
@@ -106,28 +115,37 @@ pub(super) fn run<S: State + 'static>(
         campaign,
         arbiter,
         tenancy: setup.build(),
-        queue: Arc::new(Queue::new()),
+        queue: Arc::new(Queue::new(candidate.follower_stopwatch.sibling())),
         inbox: inbox.clone(),
-        listing: Listing::new(candidate),
+        listing: Listing::new(candidate, inbox.clone()),
         claim: None,
         following: Some(follower.keep_up()),
         log_error: None,
         failure: None,
         resignation: None,
+        requested: None,
         fed_at: Arc::new(Mutex::new(now())),
     };
     let (shared, queue) = (Arc::clone(candidate), Arc::clone(&term.queue));
-    let write = move || Writer::new(shared, lun, contents, queue, inbox).run();
+    let (of_writer, stopwatch) = (lun.clone(), Arc::clone(&queue.stopwatch));
+    let write = move || Writer::new(shared, of_writer, contents, queue, inbox).run();
     threads::spawn("election-log", write).map_err(|_| Error::thread_failed())?;
     term.forward_notices()?;
     let tick = TICK_MAX.min(candidate.times().self_stop / 4);
     while !term.tenancy.is_over() {
         term.tick();
-        if let Ok(message) = messages.recv_timeout(tick) {
+        if let Ok(message) =
+            messages.recv_timeout(term.time_to_hand_over().unwrap_or(tick).min(tick))
+        {
             term.handle(message);
         }
     }
-    Ok(term.finish())
+    let end = term.finish();
+    if stopwatch.is_running() {
+        // The writer may never return, and its devices keep this node's next term off the disk.
+        lun.close();
+    }
+    Ok(end)
 }
 
 impl<S> Term<'_, S> {
@@ -149,7 +167,9 @@ impl<S> Term<'_, S> {
         if self.tenancy.phase() != Phase::Owning || timeout.is_none_or(|limit| unfed <= limit) {
             self.arbiter.feed();
         }
-        if self.campaign.as_ref().is_some_and(Promise::is_abandoned) {
+        if self.campaign.as_ref().is_some_and(Promise::is_abandoned)
+            || self.time_to_hand_over() == Some(Duration::ZERO)
+        {
             self.stop();
         }
         if self.is_active()
@@ -162,9 +182,8 @@ impl<S> Term<'_, S> {
 
     /// Fails if the program's own code keeps this node from leading or from resigning.
     fn check_program(&mut self) -> Result<(), Error> {
-        let timeout = self.candidate.options.health_timeout;
         if let Some(following) = &mut self.following {
-            self.candidate.follower_clock.check(timeout)?;
+            follower::check_progress(self.candidate)?;
             following.wait_timeout(Duration::ZERO).transpose()?;
         }
         if let Some(Resignation { backlog, .. }) = &mut self.resignation {
@@ -173,10 +192,23 @@ impl<S> Term<'_, S> {
                 // The program may have no handle left to feed with.
                 (*backlog, *lock(&self.fed_at)) = ((count, now()), now());
             } else if now().saturating_since(backlog.1) > REQUEST_TIMEOUT {
-                return Err(unfinished_requests());
+                return Err(unfinished_requests(self.claim));
             }
         }
-        self.queue.replay_clock.check(timeout)
+        let Some(call) = self.queue.stopwatch.overdue() else {
+            return Ok(());
+        };
+        // The follower may not have completed that call yet. Once it has, the limit allows for it.
+        let may_retry = call == Call::Replay && self.campaign.is_some();
+        if may_retry
+            && !self
+                .candidate
+                .is_retrying_replay
+                .fetch_not(Ordering::Relaxed)
+        {
+            return Err(follower::slow_replay());
+        }
+        Err(call.hangs())
     }
 
     /// Ends the attempt without waiting for the writer.
@@ -185,6 +217,7 @@ impl<S> Term<'_, S> {
         (self.failure, self.log_error) = (Some(error.clone()), Some(error));
         self.step(Input::LogFailed { fenced: false });
         self.stop();
+        self.queue.finish_begun();
     }
 
     fn handle(&mut self, message: Message) {
@@ -207,23 +240,32 @@ impl<S> Term<'_, S> {
                 self.drive(|tenancy| write_failed(tenancy, now()));
             }
             Message::WriteSucceeded => write_succeeded(&mut self.tenancy),
-            Message::WriterExited => self.give_up(Error::thread_failed()),
+            Message::WriterFailed(error) => self.give_up(error),
             Message::Resign(promise) => {
                 let resignation = self.resignation.get_or_insert_with(|| Resignation {
                     callers: Vec::new(),
                     backlog: (usize::MAX, now()),
-                    doubt: Some(unfinished_requests()),
+                    doubt: Some(unfinished_requests(self.claim)),
                 });
                 resignation.callers.push(promise);
+                // The queue has ended, so there is nothing to drain.
+                if let Some(requested) = &self.requested {
+                    resignation.doubt = Some(RequestedHandOver::reason(requested.successor));
+                    self.stop();
+                }
             }
-            Message::Drained(doubt) => {
+            Message::Drained => {
                 if let Some(resignation) = &mut self.resignation {
-                    resignation.doubt = doubt;
+                    resignation.doubt = None;
                 }
                 self.stop();
             }
             Message::LeaderDropped if self.resignation.is_some() => {}
-            Message::LeaderDropped => self.stop(),
+            Message::LeaderDropped => match &mut self.requested {
+                Some(requested) => requested.is_leader_dropped = true,
+                None => self.stop(),
+            },
+            Message::HandOverRequested(successor) => self.begin_hand_over(successor),
             Message::HandOverReported => self.arbiter.notify_handover(),
         }
     }
@@ -261,6 +303,35 @@ impl<S> Term<'_, S> {
             ArbiterEvent::SelfStopTimer { .. } => Input::Fenced,
             _ => return,
         });
+    }
+
+    /// Ends the lead for the program. The disk is defended until that has had time to stop.
+    fn begin_hand_over(&mut self, successor: Successor) {
+        let is_ending = self.requested.is_some() || self.resignation.is_some();
+        if is_ending || self.tenancy.phase() != Phase::Owning {
+            return;
+        }
+        if let Some(node) = successor {
+            name_successor(&self.arbiter, node);
+        }
+        let why = RequestedHandOver::reason(successor);
+        self.candidate.events.emit(Level::Info, &why);
+        self.queue.end(why);
+        self.listing.end_term();
+        let times = self.candidate.times();
+        self.requested = Some(RequestedHandOver::new(successor, now(), times));
+    }
+
+    /// Returns how long a requested hand-over still waits for the program.
+    fn time_to_hand_over(&self) -> Option<Duration> {
+        let requested = self.requested.as_ref().filter(|_| self.is_active());
+        requested.map(|it| it.time_left(now()))
+    }
+
+    /// Returns whether the program has shown that its work has stopped.
+    fn has_work_stopped(&self) -> bool {
+        let requested = self.requested.as_ref();
+        self.resignation.is_some() || requested.is_some_and(|it| it.allows_mark(now()))
     }
 
     /// Asks to stop only once, because `Tenancy` abandons its cleanup at a second request.
@@ -301,11 +372,15 @@ impl<S> Term<'_, S> {
                 }
             }
             TenancyOutput::BlameLog => self.failure = self.log_error.take(),
-            // Only a resignation asserts that the program's work has stopped.
-            TenancyOutput::Mark if self.resignation.is_none() || self.failure.is_some() => {
+            TenancyOutput::Mark if !self.has_work_stopped() || self.failure.is_some() => {
                 self.step(Input::NotMarked);
             }
-            TenancyOutput::Mark => self.queue.push_task(Task::Park),
+            TenancyOutput::Mark => {
+                self.queue.push_task(match &self.requested {
+                    Some(requested) => Task::Park(Ending::HandOver, requested.successor),
+                    None => Task::Park(Ending::Resigned, None),
+                });
+            }
             TenancyOutput::Release => self.arbiter.release(),
             TenancyOutput::Park => self.arbiter.park(),
             TenancyOutput::TellStopped {
@@ -347,6 +422,9 @@ impl<S> Term<'_, S> {
             && let Some(claim) = self.claim
             && let Some(campaign) = self.campaign.take()
         {
+            self.candidate
+                .is_retrying_replay
+                .store(false, Ordering::Relaxed);
             let fencing_number = claim.epoch;
             let text = format!("leading, with the fencing number {fencing_number}");
             self.candidate.events.emit(Level::Info, text);
@@ -390,14 +468,12 @@ impl<S> Term<'_, S> {
 impl<S> Drop for Term<'_, S> {
     fn drop(&mut self) {
         self.queue.end(Error::not_leader("the term has ended"));
+        self.queue.finish_begun();
         self.queue.push_task(Task::Exit);
     }
 }
 
-fn unfinished_requests() -> Error {
-    Error::new(
-        ErrorKind::OutcomeUnknown,
-        "the requests before the resignation did not complete",
-    )
-    .advise("read the next leader's state before repeating a commit")
+fn unfinished_requests(claim: Option<Claim>) -> Error {
+    let term = claim.map_or(0, |claim| claim.epoch);
+    Error::interrupted(term, "the requests before the resignation did not complete")
 }

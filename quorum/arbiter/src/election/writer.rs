@@ -221,6 +221,11 @@ impl<S: State> Writer<S> {
         bytes: Option<usize>,
     ) -> Result<(), Error> {
         let rejected = |error| Error::new(ErrorKind::Rejected, error);
+        if bytes.is_some() && open.log.position().wants_checkpoint {
+            // Otherwise followers would lack the last record during the checkpoint, and try it on
+            // a copy of their state, as after the death of a leader.
+            open.log.seal().map_err(Error::unavailable)?;
+        }
         let room = bytes.map_or(Ok(()), |bytes| {
             open.admission.make_room(&open.log, &open.state, bytes)
         });

@@ -4,6 +4,7 @@
 //! Invariant: the writer keeps its file locked, so an unlocked file was left by a killed process.
 
 use super::files::DEFAULT_MODE;
+use super::hand_over::{Successor, take_request};
 use super::pinned::split;
 use scsi::internal::files::{Readers, create_for};
 use scsi::internal::lock_file::has_writers;
@@ -13,11 +14,15 @@ use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
-/// How long a node counts as waiting for the disk after it last challenged the owner.
+/// How long a node counts as waiting for the disk after it last challenged the owner, unless it
+/// announces its withdrawal.
 pub const CHALLENGER_EXPIRY: Duration = Duration::from_secs(60);
+
+/// Interval at which an owner checks for a request to hand its disk over.
+const REQUEST_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Maximum size of a valid presence file.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
@@ -29,7 +34,7 @@ const ATTEMPTS: u32 = 5;
 const RETRY_DELAY: Duration = Duration::from_millis(5);
 
 /// The kind of program that keeps a presence file. Their files have different names, because
-/// `qctl disk hand-over` signals the process that it finds.
+/// version 0.1.5 of `qctl disk hand-over` signals the process that it finds.
 #[derive(Clone, Copy, Debug)]
 pub enum Program {
     /// `qctl arbitrate`.
@@ -85,6 +90,9 @@ pub struct Presence {
     /// Whether the process has `--freeze-for`, but could not resume after a pause of the disk.
     #[serde(default)]
     pub is_freezing_off: bool,
+    /// Whether the process obeys a [request](super::hand_over) to hand the disk over.
+    #[serde(default)]
+    pub takes_requests: bool,
 }
 
 impl Presence {
@@ -101,20 +109,36 @@ pub struct PresenceFile {
 }
 
 impl PresenceFile {
-    /// Creates the presence file. `presence` supplies the contents for each refresh. Returns `None`
-    /// on failure, because arbitration must continue without the file.
+    /// Creates the presence file. `presence` supplies the contents for each refresh, and
+    /// `hand_over` receives an operator's request to end the term. Returns `None` on failure,
+    /// because arbitration must continue without the file.
     pub fn create(
         dir: &Path,
         program: Program,
         presence: impl Fn() -> Presence + Send + 'static,
+        hand_over: impl Fn(Successor) + Send + 'static,
     ) -> Option<Self> {
         let path = dir.join(program.new_file_name());
         let file = create_locked(&path).ok()?;
         let (refresh_tx, refresh_rx) = sync_channel(1);
+        let dir = dir.to_owned();
         super::threads::spawn("presence", move || {
-            while let Ok(()) = refresh_rx.recv() {
-                // Ignore errors: the next refresh rewrites the file.
-                drop(write(&file, &presence()));
+            let mut owner: Option<Presence> = None;
+            loop {
+                let timeout = (owner.as_ref()).map_or(Duration::MAX, |_| REQUEST_POLL_INTERVAL);
+                match refresh_rx.recv_timeout(timeout) {
+                    Ok(()) => {
+                        let shown = presence();
+                        // Ignore errors: the next refresh rewrites the file.
+                        drop(write(&file, &shown));
+                        owner = Some(shown).filter(|shown| shown.state == "owner");
+                    }
+                    Err(RecvTimeoutError::Timeout) => {}
+                    Err(RecvTimeoutError::Disconnected) => return,
+                }
+                if let Some(successor) = owner.as_ref().and_then(|it| take_request(&dir, it)) {
+                    hand_over(successor);
+                }
             }
         })
         .ok()?;
@@ -159,6 +183,7 @@ fn is_kept(file: &File) -> bool {
 fn write(file: &File, presence: &Presence) -> io::Result<()> {
     let presence = Presence {
         pid: std::process::id().cast_signed(),
+        takes_requests: true,
         ..presence.clone()
     };
     let mut text = serde_json::to_vec(&presence)?;
@@ -212,7 +237,7 @@ mod tests {
         .unwrap();
         let reader = File::open(&left_over).unwrap();
         reader.lock().unwrap();
-        let note = PresenceFile::create(&dir, Program::Arbitrate, Presence::default).unwrap();
+        let note = PresenceFile::create(&dir, Program::Arbitrate, Presence::default, drop).unwrap();
         note.refresh();
         let found = (0..1000).find_map(|_| {
             std::thread::sleep(Duration::from_millis(2));

@@ -75,7 +75,12 @@ impl Config {
     /// that two losers do not collide again. It wraps after sixteen nodes, so that high-numbered
     /// nodes do not wait too long.
     pub(super) fn rechallenge_delay(&self) -> Duration {
-        let order = u32::from(self.node.0.saturating_sub(1) % 16);
+        self.rechallenge_delay_of(self.node)
+    }
+
+    /// Like [`Self::rechallenge_delay`], for any node of the cluster.
+    pub(super) fn rechallenge_delay_of(&self, node: NodeNumber) -> Duration {
+        let order = u32::from(node.0.saturating_sub(1) % 16);
         self.times.rechallenge_interval * order
     }
 }

@@ -10,6 +10,7 @@ pub use super::control::{
 pub use super::internal_guards::{Guard as InternalGuard, Guards as InternalGuards};
 pub use super::keys::{FIRST_CANARY_SERIAL, is_canary};
 pub use super::lineage::Lineage;
+pub use super::persistent::is_mark_for;
 pub use super::setup::{PathTraits, Setup};
 
 use super::{Arbitration, KeyMarks, Machine, PathId};

@@ -43,7 +43,8 @@ pub fn log_name_with_id(name: &str, id: u128) -> String {
     format!("{name} {id:032x}")
 }
 
-/// Returns whether `key` only tests for a second copy of its node. No term runs under such a key.
+/// Returns whether `key` only tests for a second copy of its node, or announces that the node has
+/// stopped waiting. No term runs under such a key.
 #[must_use]
 pub fn is_canary(key: Key) -> bool {
     KeyParts::decode(key).is_some_and(|parts| parts.serial >= FIRST_CANARY_SERIAL)

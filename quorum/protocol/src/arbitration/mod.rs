@@ -14,6 +14,7 @@
 //! | power loss of the disk | `persistent::power_loss` |
 //! | cleanup after a loss, refusal or release; when the disk stays closed | `persistent::leave` |
 //! | giving a log other times | `retime` |
+//! | a hand-over to a named node | `persistent::successor`, `persistent::withdrawal` |
 //! | a machine's options | `setup` |
 //! | what an arbiter decides around its machine | `control` |
 //!

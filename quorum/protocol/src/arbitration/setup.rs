@@ -35,6 +35,9 @@ pub struct Setup {
     /// Whether [`super::Input::Release`] leaves a disk reserved that was reserved when this node
     /// took it. The node that lost it then may still have writes, which an open disk would admit.
     pub keeps_disk_closed: bool,
+    /// Whether a challenger that gives up shows the owner a canary first, so that the owner no
+    /// longer counts it as waiting. That delays the stop by up to one round.
+    pub announces_withdrawal: bool,
     /// Keys that count as this cluster's although their tag is another. The machine replaces or
     /// preempts them after its own challenge wait, so their owners must never lead.
     pub former_keys: Vec<Key>,
@@ -83,6 +86,7 @@ impl Setup {
             marks: None,
             outlasts_pauses: false,
             keeps_disk_closed: false,
+            announces_withdrawal: false,
             former_keys: Vec::new(),
             shortens_hand_over: true,
             guards: InternalGuards::ALL_ON,

@@ -60,6 +60,7 @@ pub(crate) struct Program {
     pub(crate) is_election: bool,
     pub(crate) freeze_for: Option<Duration>,
     pub(crate) keeps_disk_closed: bool,
+    pub(crate) announces_withdrawal: bool,
     pub(crate) path_traits: PathTraits,
     pub(crate) guards: InternalGuards,
 }
@@ -70,6 +71,7 @@ impl Program {
         is_election: false,
         freeze_for: None,
         keeps_disk_closed: false,
+        announces_withdrawal: false,
         path_traits: PathTraits {
             may_grow: false,
             confuses_sessions: false,

@@ -179,6 +179,14 @@ impl Plan {
             && Rng(self.seed ^ 0x05a0_0000).chance(650)
     }
 
+    /// Returns the stream from which owners draw their successors, if this world names any. The
+    /// constant leaves out the regression seeds that are older than such hand-overs.
+    pub(crate) fn successor_stream(&self) -> Option<Rng> {
+        let mut rng = Rng(self.seed ^ 0x05cc_09e6);
+        let is_eligible = self.mode == Mode::Persistent && self.guards == Guards::ALL_ON;
+        (is_eligible && rng.chance(300)).then_some(rng)
+    }
+
     fn for_san(self) -> Self {
         let mut rng = Rng(self.seed ^ 0x05a0_0001);
         let times = if rng.chance(200) { MEDIUM } else { self.times };
@@ -364,6 +372,9 @@ impl fmt::Display for Plan {
             write!(f, ", with the shipped log")?;
         } else if self.has_log {
             write!(f, ", with a log")?;
+        }
+        if self.successor_stream().is_some() {
+            write!(f, ", named successors")?;
         }
         if self.no_abort && !self.lacks.abort {
             write!(f, ", PREEMPT without abort")?;

@@ -50,6 +50,9 @@ pub(crate) fn run_with(
     let mut world = build_world(plan, guards);
     world.set_timeline_detail(tells);
     world.trials = trials.take();
+    if let Some(rng) = plan.successor_stream() {
+        world.draw_successors_from(rng);
+    }
     if world.is_san {
         san_run::play(&mut world, plan);
     } else {
@@ -160,7 +163,9 @@ fn heal(world: &mut World, plan: &Plan) {
             .node(number)
             .and_then(|node| node.machine.as_ref().map(Arbitration::stage));
         let over = stage.is_none_or(Stage::is_final) || non_preempting.contains(&number);
-        if over || world.is_cut_off(number) {
+        // A former owner that still waits for its successor is about to stop.
+        let is_ending = stage == Some(Stage::Leaving) && world.has_successor(number);
+        if over || is_ending || world.is_cut_off(number) {
             if let Some(node) = world.node(number) {
                 node.config.policy = plan.config(number).policy;
             }

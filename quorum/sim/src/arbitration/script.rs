@@ -5,6 +5,8 @@
 //!                         creates the disk; with `real-log`, owners keep a `qlog` on it
 //! node N [options of `machine`]   adds a node
 //! node N as=M [options]   adds a clone of node M
+//! node N announces        adds a node that announces its withdrawal
+//! successor N M           N's next `park` or `release` is meant for node M
 //! start N...   kill N   restart N
 //! restart-elsewhere N     restarts N on a new nexus
 //! restart-drained N       restarts N once the old process's writes have completed
@@ -178,6 +180,7 @@ impl ScriptedWorld {
             "pause" => world.pause(node),
             "resume" => world.resume(node),
             "park" => world.park(node),
+            "successor" => world.name_successor(node, NodeNumber(number(arguments.next_pos())?)),
             "release" => world.release(node),
             "release-behind" => world.release_externally(node),
             "protect" => world.checkers.live_owner.protected = Some(node),
@@ -230,12 +233,14 @@ impl ScriptedWorld {
     fn add(&mut self, command: &Command) -> Result<(), String> {
         let (mut config, rest) = config(command, self.guards)?;
         let mut copy_of = None;
+        let mut announces = false;
         for argument in rest {
             match argument {
                 Argument::KeyValue(name, number) if name == "as" => {
                     let number = number.parse();
                     copy_of = Some(number.map_err(|_| format!("not a node: {name}"))?);
                 }
+                Argument::Positional(word) if word == "announces" => announces = true,
                 Argument::Positional(number) => {
                     config.node.0 = number
                         .parse()
@@ -251,6 +256,9 @@ impl ScriptedWorld {
                 self.world.add_copy(number, config, Clock::default());
             }
             None => self.world.add(config, Clock::default()),
+        }
+        if let Some(node) = self.world.node(number) {
+            node.program.announces_withdrawal = announces;
         }
         Ok(())
     }

@@ -110,6 +110,7 @@ const PERSISTENT_TRANSITIONS: &[Transition] = &[
     (Stage::Leaving, Stage::Withdrawn),
     (Stage::Leaving, Stage::Parked),
     (Stage::Resting, Stage::Probing),
+    (Stage::Resting, Stage::Leaving),
     (Stage::Resting, Stage::Withdrawn),
 ];
 

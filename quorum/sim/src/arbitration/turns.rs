@@ -34,5 +34,7 @@ turns! {
     PathHung => "a command outlasts its timeout",
     PathBack => "such a command returns",
     KeptClosed => "a stopped node keeps the disk closed",
+    RivalKeptOut => "hand-over: a rival of the successor is kept out",
+    WithdrawalAnnounced => "hand-over: a challenger announces its withdrawal",
     BatchResumed => "election: a batch continues after a lost write",
 }

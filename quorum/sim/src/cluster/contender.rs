@@ -183,6 +183,7 @@ impl World {
             marks: Some(self.key_marks(number)),
             outlasts_pauses: false,
             keeps_disk_closed: self.san.mistake != Some(SanMistake::AlwaysReleases),
+            announces_withdrawal: false,
             former_keys: Vec::new(),
             shortens_hand_over: true,
             guards: InternalGuards::ALL_ON,

@@ -1,7 +1,7 @@
 //! What a [`Control`](super::Control) receives, and what it asks its driver to do.
 
 use super::super::internal::PathReport;
-use super::super::{CommandId, Event, Input, KeyMarks, PathId};
+use super::super::{CommandId, Event, Input, KeyMarks, NodeNumber, PathId};
 use crate::Instant;
 use scsi::reservation::{Exchange, Verb};
 use std::time::Duration;
@@ -53,6 +53,8 @@ pub enum Request {
     },
     /// Lets a later release open the disk, even if the arbiter is set up to keep it closed.
     AllowOpening,
+    /// Names the node for which a later release or hand-over keeps the disk for a short time.
+    NameSuccessor(NodeNumber),
     /// See [`Input::Park`].
     Park,
     /// See [`Input::HandedOver`].

@@ -238,10 +238,15 @@ impl Control {
         match step {
             Step::Input(input) => {
                 // The client has revoked the term that it knew, but a new one may have begun since.
-                if matches!(input, Input::Release | Input::Park) {
+                let gives_up = matches!(input, Input::Release | Input::Park);
+                if gives_up {
                     terms.update(|term, _| term.revoke());
                 }
                 machine.handle(now, input);
+                // The client has stopped its work, and no proof pets the watchdog during that wait.
+                if gives_up && waits_for_successor(machine) {
+                    self.queues.orders.push_back(Order::DisarmWatchdog);
+                }
             }
             Step::Path(path, report) => report_path(machine, now, path, report),
             Step::AddPath => {
@@ -415,6 +420,11 @@ impl Inbox {
                     machine.allow_opening();
                 }
             }
+            Request::NameSuccessor(node) => {
+                if let super::Machine::Persistent(machine) = &mut machine.0 {
+                    machine.name_successor(node);
+                }
+            }
             Request::Park => self.parks = true,
             Request::HandedOver => self.is_handed_over = true,
             Request::Release { unresolved_write } => {
@@ -425,6 +435,10 @@ impl Inbox {
             }
         }
     }
+}
+
+fn waits_for_successor(machine: &Arbitration) -> bool {
+    matches!(&machine.0, super::Machine::Persistent(machine) if machine.waits_for_successor())
 }
 
 /// Suspends, continues or revokes a term, as the machine's status demands.

@@ -30,7 +30,9 @@ impl Persistent {
             return false;
         };
         let is_reported = existing.is_some() && *existing == self.canary_defence.reported;
-        new.is_some_and(is_canary) || is_reported && matches!(self.phase, Phase::Owning(_))
+        // A canary that announces a withdrawal replaces no key.
+        let swaps_in = existing.is_some() && new.is_some_and(is_canary);
+        swaps_in || is_reported && matches!(self.phase, Phase::Owning(_))
     }
 
     /// Handles an owner's response if it concerns a canary, and returns whether it does.

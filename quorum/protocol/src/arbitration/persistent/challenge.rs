@@ -158,6 +158,11 @@ impl Challenge {
             .or_else(|| waited.then_some(self.registered_at))
     }
 
+    /// Returns whether `holder` is the one that this node has challenged.
+    pub(super) fn has_noted(&self, holder: Option<Reservation>) -> bool {
+        holder.is_some() && holder == self.noted
+    }
+
     pub(super) fn checks_aptpl(&self) -> bool {
         self.stage == Stage::Aptpl
     }

@@ -505,6 +505,7 @@ impl World {
             marks: None,
             outlasts_pauses: false,
             keeps_disk_closed: false,
+            announces_withdrawal: false,
             former_keys: Vec::new(),
             shortens_hand_over: true,
             guards: InternalGuards::ALL_ON,

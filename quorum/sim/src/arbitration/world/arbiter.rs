@@ -30,6 +30,7 @@ impl World {
             marks: None,
             outlasts_pauses: freezes,
             keeps_disk_closed: program.keeps_disk_closed,
+            announces_withdrawal: program.announces_withdrawal,
             former_keys: node.seen.former_keys.clone(),
             // Larger worlds mix versions, but the oldest could not freeze.
             shortens_hand_over: !node.number.is_multiple_of(3) || program.freeze_for.is_some(),
@@ -190,6 +191,7 @@ impl World {
             LogQuery::Mark(id) | LogQuery::Poll(id) => {
                 let log = self.log.as_ref();
                 let mark = log.map_or(self.mark, |log| log.read_parked_mark());
+                let mark = mark.filter(|mark| self.accepts_mark(index, *mark));
                 Input::Mark { id, mark }
             }
             LogQuery::Epoch(id) => {

@@ -13,6 +13,7 @@ impl World {
             return;
         };
         let turn = match (existing.is_some_and(is_canary), stage) {
+            (false, Stage::Leaving) if new.is_some_and(is_canary) => Turn::WithdrawalAnnounced,
             _ if new.is_some_and(is_canary) => Turn::CanaryPlaced,
             (true, Stage::Held | Stage::Owner) => Turn::CanaryPutBack,
             (true, _) => Turn::CanarySurvived,

@@ -12,6 +12,7 @@
 //! | `operator` | starting processes again, and machines that visit |
 //! | `retimes` | `qctl log retime`, and the times in the log's label |
 //! | `storage_network` | faults of paths and of the array; what must survive them |
+//! | `successors` | hand-overs to a named node |
 //! | `tenancies` | a node's use of the disk, decided by the production machine |
 //! | `stalls` | host stalls, and how they are reported to the machine |
 //! | `watch` | passing each node's inputs and outputs to the checkers |
@@ -32,6 +33,7 @@ mod operator;
 pub(super) mod retimes;
 mod stalls;
 mod storage_network;
+mod successors;
 pub(super) mod tenancies;
 #[cfg(test)]
 mod tests;
@@ -128,6 +130,7 @@ pub struct World {
     /// Number of commands and leaders that have started.
     services: u64,
     pub(crate) retimes: retimes::Retimes,
+    successors: successors::Successors,
 }
 
 /// The moment at which the disk became open.
@@ -296,6 +299,7 @@ impl World {
             survival: Survival::default(),
             services: 0,
             retimes: retimes::Retimes::default(),
+            successors: successors::Successors::default(),
         }
     }
 

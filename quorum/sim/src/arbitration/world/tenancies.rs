@@ -233,6 +233,7 @@ impl World {
     fn ask_to_leave(&mut self, index: usize) {
         let node = &mut self.nodes[index];
         if node.machine.is_some() && !std::mem::replace(&mut node.tenant.stop_requested, true) {
+            self.maybe_name_successor(index);
             self.send_to_tenancy(index, Input::AskedToStop);
         }
     }
@@ -257,6 +258,8 @@ impl World {
             None => {}
             Some(FinalAction::Mark) => self.send_mark(index),
             Some(FinalAction::Park) => {
+                // A node whose successor does not come releases the disk, as below.
+                self.opened_by_operator |= self.was_ever_cleared && self.has_successor(number);
                 self.leave(index, Request::Park);
                 self.announce_hand_over(index);
             }

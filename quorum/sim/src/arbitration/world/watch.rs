@@ -93,6 +93,7 @@ impl World {
             match output {
                 Output::Perform { id, path, verb, .. } => {
                     self.watch_canary(to, verb);
+                    self.watch_successor_wait(to, verb);
                     self.watch_command(index, to, *id, *path, verb);
                 }
                 Output::Event(event) => self.watch_event(index, event),

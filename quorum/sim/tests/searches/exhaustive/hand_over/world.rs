@@ -148,6 +148,7 @@ impl World {
             marks: None,
             outlasts_pauses: false,
             keeps_disk_closed: true,
+            announces_withdrawal: false,
             former_keys: Vec::new(),
             shortens_hand_over: version != Version::Released,
             guards: InternalGuards::ALL_ON,

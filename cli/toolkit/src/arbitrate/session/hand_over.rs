@@ -1,0 +1,40 @@
+//! Obeys `qctl disk hand-over --to`.
+
+use super::Session;
+use qlog::internal::Ending;
+use quorum_arbiter::arbiter::internal::name_successor;
+use quorum_arbiter::internal::hand_over::Successor;
+use quorum_arbiter::internal::presence::PresenceFile;
+use quorum_protocol::tenancy::{Input, Phase};
+
+impl Session<'_> {
+    /// Ends the term as SIGUSR2 does, in favour of `successor`.
+    pub(super) fn on_hand_over_request(&mut self, successor: Successor) {
+        let phase = self.tenancy.phase();
+        if !matches!(phase, Phase::Owning | Phase::Stopping) {
+            return;
+        }
+        if let Some(node) = successor {
+            self.successor = successor;
+            name_successor(&self.arbiter, node);
+            self.print_remark(&format!(
+                "an operator has asked for a hand-over to node {node}"
+            ));
+        }
+        self.history
+            .requested_ending
+            .get_or_insert(Ending::HandOver);
+        // A second request to stop would kill the command.
+        if phase == Phase::Owning {
+            self.step(Input::AskedToStop);
+        }
+    }
+
+    /// Shows that the term is over, if the arbiter now waits for a successor instead of stopping.
+    pub(super) fn show_wait_for_successor(&self) {
+        if self.successor.is_some() {
+            self.status.end_term();
+            self.presence_file.iter().for_each(PresenceFile::refresh);
+        }
+    }
+}
