@@ -303,3 +303,55 @@ fn a_reader_does_not_splice_a_restored_store_onto_what_it_has_read() {
     }
     assert_eq!(reader.read().unwrap().0, b"axy");
 }
+
+#[test]
+fn a_missing_file_or_an_impossible_size_creates_nothing() {
+    let dir = TempDir::new("store-missing");
+    let path = dir.0.join("s");
+    assert!(matches!(
+        Store::<Joined>::open(&path),
+        Err(StoreError::File { .. })
+    ));
+    assert!(matches!(
+        Store::<Joined>::open_read_only(&path),
+        Err(StoreError::File { .. })
+    ));
+    assert!(matches!(
+        open(&path.join("s")),
+        Err(StoreError::File { .. })
+    ));
+    let tiny = Store::<Joined>::open_or_create_sized(&path, 4096);
+    assert!(matches!(tiny, Err(StoreError::Create(_))));
+    assert_eq!(fs::read_dir(&dir.0).unwrap().count(), 0);
+    fs::write(&path, "notes").unwrap();
+    assert!(matches!(
+        Store::<Joined>::open_read_only(&path),
+        Err(StoreError::NotAStore)
+    ));
+}
+
+#[test]
+fn damage_and_a_rejected_record_fail_a_reader_only_while_they_last() {
+    let dir = TempDir::new("store-retry");
+    let path = dir.0.join("s");
+    drop(open(&path).unwrap());
+    let mut reader = Store::<Joined<b'x'>>::open_read_only(&path).unwrap();
+    open(&path).unwrap().commit(&[b'a'; 20_000]).unwrap();
+    let intact = fs::read(&path).unwrap();
+    let block = intact
+        .chunks(4096)
+        .position(|it| it == [b'a'; 4096])
+        .unwrap();
+    let mut damaged = intact.clone();
+    damaged[block * 4096..][..512].fill(0);
+    fs::write(&path, damaged).unwrap();
+    assert!(matches!(open(&path), Err(StoreError::Read(_))));
+    assert!(matches!(reader.read(), Err(StoreError::Read(_))));
+    fs::write(&path, intact).unwrap();
+    assert_eq!(reader.read().unwrap().0.len(), 20_000);
+
+    open(&path).unwrap().commit(b"x").unwrap();
+    assert!(matches!(reader.read(), Err(StoreError::Replay { .. })));
+    open(&path).unwrap().replace(Joined(b"y".into())).unwrap();
+    assert_eq!(reader.read().unwrap().0, b"y");
+}

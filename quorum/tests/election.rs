@@ -2,6 +2,12 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod errors;
+mod following;
+mod gated;
+mod hangs;
+mod settling;
+
 use qlog::{Cluster, Format, Storage};
 use quorum::election::{
     Election, Error, ErrorKind, Leader, Pending, Profile, Rejection, State, StateError,
@@ -505,13 +511,13 @@ fn standby_that_cannot_replay_fails_without_taking_the_disk() {
     });
 }
 
-/// Hangs in `apply`: always, or only once its node holds the disk.
+/// Hangs in `apply`, but only once its node holds the disk.
 #[derive(Default)]
-struct Hanging<const ALWAYS: bool>;
+struct Hanging;
 
-impl<const ALWAYS: bool> State for Hanging<ALWAYS> {
+impl State for Hanging {
     fn apply(&mut self, _: &[u8]) -> Result<(), StateError> {
-        if ALWAYS || std::thread::current().name() == Some("election-log") {
+        if std::thread::current().name() == Some("election-log") {
             std::thread::sleep(2 * TIMEOUT);
         }
         Ok(())
@@ -533,9 +539,7 @@ fn hung_replay_fails_and_gives_the_disk_up() {
     ok(add(&leader));
     ok(leader.resign());
     let watched = disk.election(2).health_timeout(Duration::from_secs(1));
-    let opened = watched.clone().open::<Hanging<true>>();
-    assert_eq!(opened.unwrap_err().kind(), ErrorKind::Host);
-    let election = watched.open::<Hanging<false>>().unwrap();
+    let election = watched.open::<Hanging>().unwrap();
     assert_eq!(failure(election.campaign()), ErrorKind::Host);
     let mut shared = scsi::SharedDisk::open(&disk.name(), &scsi::Access::new()).unwrap();
     assert!(shared.state().unwrap().reservation.is_some());

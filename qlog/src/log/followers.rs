@@ -6,13 +6,17 @@ use crate::ids::Epoch;
 use crate::storage::Storage;
 
 /// Makes the last record visible to followers: with a seal, or if the segment has no room for one,
-/// with the watermark of a new superblock.
+/// with the watermark of a new superblock. An epoch without records also gets a new superblock,
+/// which confirms its claim and the checkpoint that it began with.
 ///
 /// # Errors
 /// See [`WriteError`].
 pub fn confirm<S: Storage>(log: &Log<S>) -> Result<(), WriteError> {
     log.seal()?;
-    if !log.lock().unsealed {
+    let state = log.lock();
+    let is_confirmed = !state.unsealed && state.tail.number > 0;
+    drop(state);
+    if is_confirmed {
         return Ok(());
     }
     let mut roots = log.begin_change()?;

@@ -1,8 +1,8 @@
 //! Reads a log while its owner writes it. See `FORMAT.md`, "Following".
 //!
 //! ```text
-//!   superblocks ─┬─ same epoch and checkpoint ─► read on from the cursor ─┬─► confirmed records
-//!                └─ otherwise, or in doubt ────► read as recovery does ───┘
+//!   superblocks ─┬─ same epoch ─► read on from the cursor, and any new checkpoint ─┬─► confirmed
+//!                └─ otherwise, or in doubt ─► read as recovery does ───────────────┘   records
 //! ```
 //!
 //! Invariants:
@@ -19,7 +19,7 @@ use crate::error::{Corrupt, OpenError};
 use crate::frame::{self, Kind, Records};
 use crate::guards::Guards;
 use crate::ids::{Epoch, Generation, Lsn};
-use crate::layout::{RingSet, superblock_offset};
+use crate::layout::superblock_offset;
 use crate::segment::HEAD_BYTES;
 use crate::storage::{CheckedReads, InconclusiveRead, Storage};
 use crate::superblock::{CatalogueRef, Cluster, Superblock};
@@ -55,6 +55,10 @@ struct View {
     fingerprint: Option<Aligned>,
     /// The catalogue behind the reader's state. It lags while the newest is not confirmed.
     catalogue: Option<CatalogueRef>,
+    /// The newest catalogue when the whole log was read. An earlier epoch may have written it.
+    inherited: Option<CatalogueRef>,
+    /// A checkpoint that only repeats the records, until the reader has checked that it restores.
+    summary: Option<(Lsn, Aligned)>,
     base: Base,
     /// The records from `first` to `end`, which were not taken yet, encoded as in a frame.
     records: Vec<u8>,
@@ -63,7 +67,8 @@ struct View {
     confirmed: Lsn,
     end: Lsn,
     generation: Generation,
-    in_use: RingSet,
+    /// The segments that the log has gone through. Those before the epoch's start may be free.
+    generations: Vec<Generation>,
     /// The place of the next frame, unless nobody has claimed the log.
     cursor: Option<Cursor>,
 }
@@ -114,6 +119,20 @@ impl Follower {
         (self.0.as_mut()).map_or(Base::Unchanged, |view| std::mem::take(&mut view.base))
     }
 
+    /// Passes a new checkpoint that is not the base to `check`, until that succeeds.
+    pub(crate) fn check_summary<E>(
+        &mut self,
+        check: impl FnOnce(Lsn, &[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        if let Some(view) = &mut self.0
+            && let Some((upto, snapshot)) = &view.summary
+        {
+            check(*upto, snapshot)?;
+            view.summary = None;
+        }
+        Ok(())
+    }
+
     /// Passes each newly confirmed record to `apply`.
     ///
     /// # Errors
@@ -161,6 +180,20 @@ impl Follower {
         is_open.then_some((superblock.owner.node, term, value))
     }
 
+    /// Returns a term before which all are over, with every change that they will ever store
+    /// confirmed, or 0. That needs the claim of this term, which voids their late writes, and a
+    /// write after it, which proves that no power cut can undo the claim.
+    #[must_use]
+    pub fn settled_below(&self) -> Epoch {
+        let is_proved = |view: &&View| {
+            let has_frame = view.cursor.is_some_and(|it| it.expected.number > 0);
+            (has_frame || view.superblock.clean.is_some())
+                && view.catalogue == view.superblock.catalogues[0]
+        };
+        let view = self.0.as_ref().filter(is_proved);
+        view.map_or(Epoch(0), |view| terms::current(&view.superblock).0)
+    }
+
     /// Reads once, and notes the superblock in `seen`. Returns `None` if the owner interfered.
     fn attempt(
         &self,
@@ -181,9 +214,10 @@ impl Follower {
         };
         if let Some(known) = known
             && let Some(view) = known.continued(storage, superblock)
-            && (view.end == known.end || has_same_checkpoint(&view)?)
         {
-            return Ok(Some(View {
+            let is_idle = (view.end, view.catalogue) == (known.end, known.catalogue);
+            let is_consistent = is_idle || has_same_checkpoint(&view)?;
+            return Ok(is_consistent.then_some(View {
                 fingerprint,
                 ..view
             }));
@@ -226,27 +260,28 @@ impl View {
             .last_frame
             .max(superblock.durable)
             .max(confirmed_before);
-        let layout = LogContext::of(superblock, Guards::ALL_ON).layout;
         let used = chain.extents.iter().map(|extent| extent.generation);
         Ok(Self {
             superblock: superblock.clone(),
             fingerprint: None,
             catalogue: contents.catalogue,
+            inherited: superblock.catalogues[0],
+            summary: None,
             base: contents.base,
             records: contents.records,
             first: contents.first,
             confirmed: confirmed.max(contents.first).min(end),
             end,
             generation: chain.last,
-            in_use: layout.ring_set(used.chain([chain.last])),
+            generations: used.chain([chain.last]).collect(),
             cursor: chain.end,
         })
     }
 
-    /// Adds the frames after the cursor. Returns `None` if the whole log must be read.
+    /// Adds the frames after the cursor, and a new checkpoint. Returns `None` if the whole log must
+    /// be read.
     fn continued(&self, storage: &CheckedReads<'_>, superblock: Superblock) -> Option<Self> {
-        let identity =
-            |it: &Superblock| (it.id, it.format, it.epoch, it.incarnation, it.catalogues);
+        let identity = |it: &Superblock| (it.id, it.format, it.epoch, it.incarnation);
         if identity(&superblock) != identity(&self.superblock) {
             return None;
         }
@@ -254,14 +289,54 @@ impl View {
             superblock,
             ..self.clone()
         };
+        let start = view.superblock.start;
+        view.generations.retain(|it| *it >= start);
         if let Some(mut cursor) = view.cursor {
             while view.read_segment(storage, &mut cursor)? {}
             view.cursor = Some(cursor);
         }
         view.confirmed = view.confirmed.max(view.superblock.durable);
-        let confirms_checkpoint = view.catalogue != view.superblock.catalogues[0]
-            && (view.end > self.end || view.superblock != self.superblock);
-        (view.confirmed <= view.end && !confirms_checkpoint).then_some(view)
+        if view.confirmed > view.end || view.generation < start {
+            return None;
+        }
+        let has_changed = view.end > self.end || view.superblock != self.superblock;
+        if has_changed && view.catalogue != view.superblock.catalogues[0] {
+            view.adopt_checkpoint(storage)?;
+        }
+        Some(view)
+    }
+
+    /// Reads the newest confirmed checkpoint. If it may hold a change that no record describes, it
+    /// becomes the base. Returns `None` if it is unreadable, or if later records were taken already.
+    fn adopt_checkpoint(&mut self, storage: &CheckedReads<'_>) -> Option<()> {
+        let earlier = before_unconfirmed_checkpoint(storage, &self.superblock, self.end);
+        let reference = earlier.as_ref().unwrap_or(&self.superblock).catalogues[0];
+        if reference == self.catalogue {
+            return Some(());
+        }
+        let shared = LogContext::of(&self.superblock, Guards::ALL_ON);
+        let newer = reference.filter(|new| self.catalogue.is_none_or(|it| it.number < new.number));
+        let catalogue = state::read_catalogue(storage, &shared, newer?).ok()?;
+        let checkpoint = catalogue.state?;
+        let first = checkpoint.lsn.next();
+        if !(self.first..=self.confirmed).contains(&first) {
+            return None;
+        }
+        let bytes = state::read_object(storage, &shared, &checkpoint, "a checkpoint").ok()?;
+        // Such a change is written twice, and its epoch ends if that fails. So a single checkpoint
+        // that a record of its epoch follows has none.
+        let is_single = catalogue.number == self.catalogue.map_or(0, |it| it.number) + 1;
+        self.catalogue = reference;
+        if is_single && earlier.is_none() && reference != self.inherited && self.end > first {
+            self.summary = Some((checkpoint.lsn, bytes));
+            return Some(());
+        }
+        let mut records = Records::new(&self.records);
+        (self.first.0..first.0).zip(&mut records).for_each(drop);
+        let covered = self.records.len() - records.remaining_bytes();
+        (self.records, self.first) = (self.records.split_off(covered), first);
+        (self.base, self.summary) = (Base::Checkpoint(checkpoint.lsn, bytes), None);
+        Some(())
     }
 
     /// Reads to the end of the current segment. Returns whether the log continues in another, or
@@ -269,10 +344,13 @@ impl View {
     fn read_segment(&mut self, storage: &CheckedReads<'_>, cursor: &mut Cursor) -> Option<bool> {
         let shared = LogContext::of(&self.superblock, Guards::ALL_ON);
         let (layout, generation) = (&shared.layout, self.generation);
+        let sealed = self.superblock.sealed.iter().map(|it| it.generation);
+        let own = self.generations.iter().copied();
+        let in_use = layout.ring_set(sealed.chain(own.filter(|it| *it >= self.superblock.start)));
         // The head is read first, because it is written after the last frame of this segment.
         let mut next = self
             .superblock
-            .possible_successors(layout, generation, self.in_use)
+            .possible_successors(layout, generation, in_use)
             .to_vec();
         next.dedup();
         let head_of = |next| heads::read_head(storage, &shared, layout.ring_index(next));
@@ -300,7 +378,7 @@ impl View {
             return None;
         }
         self.generation = head.generation;
-        self.in_use = self.in_use | layout.ring_set([head.generation]);
+        self.generations.push(head.generation);
         *cursor = Cursor {
             at: HEAD_BYTES as u64,
             expected: ExpectedHeader {

@@ -53,8 +53,18 @@ pub fn checked_snapshot<S: State>(
     Ok(snapshot)
 }
 
+/// Replaces both checkpoints, so that no recovery needs an earlier snapshot or record. Every
+/// appended record must be durable, and `state` must reflect exactly those.
+///
+/// # Errors
+/// As for [`checked_snapshot`], or [`StoreError::Write`].
+pub fn force_checkpoint(log: &Log<impl Storage>, state: &impl State) -> Result<(), StoreError> {
+    write_both(log, &checked_snapshot(log, state)?)
+}
+
 /// Stores a change that no record describes. If the newest checkpoint is damaged, recovery uses the
-/// previous one and the records after it, so both checkpoints must contain the change.
+/// previous one and the records after it, so both checkpoints must contain the change. A reader
+/// relies on that too: it keeps its own state after a single checkpoint.
 pub(super) fn write_both(log: &Log<impl Storage>, snapshot: &[u8]) -> Result<(), StoreError> {
     write(log, snapshot)?;
     write(log, snapshot)

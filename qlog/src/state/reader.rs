@@ -30,7 +30,7 @@ impl<S: State> StoreReader<S> {
         }
         self.follower.read(&self.region).map_err(StoreError::Read)?;
         let mut state = self.state.take().unwrap_or_default();
-        catch_up(&mut self.follower, &mut state, &|| {})?;
+        catch_up(&mut self.follower, &mut state, &mut |_, _| {})?;
         Ok(self.state.insert(state))
     }
 

@@ -38,44 +38,55 @@ impl<S: State> Replay for StateReplay<S> {
     }
 }
 
-/// Applies what `log` has read, and calls `on_step` before each record. Returns whether it began
-/// again from a checkpoint or an empty log.
+/// Applies what `log` has read. Returns whether it began again from a checkpoint or an empty log.
+///
+/// Between two records, it lends `state` to `pause`, with the last record that it has applied to
+/// it in this call. The state never goes back, so one that begins again replaces it only at the end.
 ///
 /// # Errors
-/// [`StoreError::Replay`], after which both arguments must be discarded.
+/// [`StoreError::Replay`], after which `log` and `state` must be discarded.
 pub fn catch_up<S: State>(
     log: &mut Follower,
     state: &mut S,
-    on_step: &dyn Fn(),
+    pause: &mut dyn FnMut(&S, Option<Lsn>),
 ) -> Result<bool, StoreError> {
-    let base = log.take_base();
-    match &base {
-        Base::Unchanged => {}
-        Base::Empty => *state = S::default(),
-        Base::Checkpoint(upto, snapshot) => {
-            *state = S::restore(snapshot).map_err(failed_at(*upto))?;
-        }
-    }
+    try_checkpoint::<S>(log)?;
+    let mut restored = match log.take_base() {
+        Base::Unchanged => None,
+        Base::Empty => Some(S::default()),
+        Base::Checkpoint(upto, snapshot) => Some(S::restore(&snapshot).map_err(failed_at(upto))?),
+    };
     log.take_records(|lsn, record| {
-        on_step();
-        state.apply(record).map_err(failed_at(lsn))
+        let target = restored.as_mut().unwrap_or(state);
+        target.apply(record).map_err(failed_at(lsn))?;
+        pause(state, restored.is_none().then_some(lsn));
+        Ok::<(), StoreError>(())
     })?;
-    Ok(!matches!(base, Base::Unchanged))
+    Ok(restored.map(|restored| *state = restored).is_some())
 }
 
-/// Checks on a copy that `state` accepts the records that `log` still holds back.
+/// Checks that `S` restores a new checkpoint which only repeats the records. [`catch_up`] does that
+/// unless it has been done, but this needs no state, so it can run on another thread.
+///
+/// # Errors
+/// [`StoreError::Replay`], which [`catch_up`] then also finds.
+pub fn try_checkpoint<S: State>(log: &mut Follower) -> Result<(), StoreError> {
+    log.check_summary(|upto, snapshot| S::restore(snapshot).map(drop).map_err(failed_at(upto)))
+}
+
+/// Checks on a copy that `state` accepts the records that `log` still holds back. Calls
+/// `pause` before each.
 ///
 /// # Errors
 /// [`StoreError::Replay`], [`StoreError::BadSnapshot`].
 pub fn try_unconfirmed<S: State>(
     log: &Follower,
     state: &S,
-    on_step: &dyn Fn(),
+    pause: &mut dyn FnMut(),
 ) -> Result<(), StoreError> {
-    on_step();
     let mut copy = S::restore(&state.snapshot()).map_err(StoreError::BadSnapshot)?;
     log.unconfirmed().try_for_each(|(lsn, record)| {
-        on_step();
+        pause();
         copy.apply(record).map_err(failed_at(lsn))
     })
 }

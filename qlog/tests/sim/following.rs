@@ -2,8 +2,12 @@
 //! even in the middle of a read. The reader must never be ahead of what a power cut would leave.
 
 use super::rng::Rng;
-use qlog::internal::{StateReplay, confirm, format_store, open_store, read_store};
-use qlog::{Claim, Fencing, Format, Log, OpenError, Owner, State, StateError, Storage, StoreError};
+use qlog::internal::{
+    Follower, StateReplay, catch_up, confirm, format_store, open_store, read_store,
+};
+use qlog::{
+    Claim, Epoch, Fencing, Format, Log, OpenError, Owner, State, StateError, Storage, StoreError,
+};
 use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -101,7 +105,7 @@ impl Disk {
 
 impl Storage for Disk {
     fn region_bytes(&self) -> u64 {
-        REGION_BYTES as u64
+        self.lock().live.len() as u64
     }
 
     fn block_bytes(&self) -> u32 {
@@ -233,4 +237,86 @@ fn lasting_damage_is_reported_to_a_reader() {
         reader.read(),
         Err(StoreError::Read(OpenError::Corrupt(_)))
     ));
+}
+
+#[test]
+fn a_reader_that_keeps_up_reads_a_checkpoint_but_not_the_records_behind_it_again() {
+    const LOG_BYTES: usize = 32 << 20;
+    let disk = Disk::of(&vec![0; LOG_BYTES]);
+    format_store(&disk, Format::for_region(LOG_BYTES as u64, 4096).unwrap()).unwrap();
+    let mut store = open_store::<Count>(disk.clone()).unwrap();
+    let mut reader = read_store::<Count>(disk.clone()).unwrap();
+    // The ring has 16 MiB, and takes some 5 MiB between two checkpoints. Each replacement is a
+    // change without a record.
+    for count in 0..320 {
+        if count % 150 == 149 {
+            store.replace(Count(count + 1)).unwrap();
+        } else {
+            store.commit(&record(count, 100_000)).unwrap();
+        }
+        disk.lock().tape.clear();
+        disk.lock().read_bytes = 0;
+        assert!(reader.read().unwrap().0 >= count);
+        let read_bytes = disk.lock().read_bytes;
+        assert!(
+            read_bytes < 2 << 20,
+            "{read_bytes} bytes after change {count}"
+        );
+    }
+}
+
+#[test]
+fn a_term_is_settled_only_when_its_late_write_can_no_longer_count() {
+    for lands_before_the_claim in [true, false] {
+        let disk = Disk::formatted();
+        let old = disk.claim();
+        old.append_durable(&record(0, 0)).unwrap();
+        disk.lock().tape.clear();
+        let before = disk.lock().live.clone();
+        old.append_durable(&record(1, 0)).unwrap();
+        let late = std::mem::take(&mut disk.lock().tape);
+        disk.lock().live = before;
+        let land = || {
+            let mut medium = disk.lock();
+            medium.tape = late.clone();
+            medium.land(usize::MAX);
+        };
+        let (mut follower, mut state) = (Follower::default(), Count::default());
+        let mut settled_count = || {
+            follower.read(&disk).unwrap();
+            catch_up(&mut follower, &mut state, &mut |_, _| {}).unwrap();
+            (follower.settled_below() > Epoch(1)).then_some(state.0)
+        };
+        assert_eq!(settled_count(), None);
+        if lands_before_the_claim {
+            land();
+        }
+        assert_eq!(settled_count(), None);
+        let new = disk.claim();
+        assert_eq!(settled_count(), None, "a power cut may undo the claim");
+        confirm(&new).unwrap();
+        let outcome = 1 + u64::from(lands_before_the_claim);
+        assert_eq!(settled_count(), Some(outcome));
+        land();
+        assert_eq!(settled_count(), Some(outcome));
+        let mut replay = StateReplay::<Count>::default();
+        qlog::open(disk.clone(), &mut replay).unwrap();
+        assert_eq!(replay.finish().unwrap().0, outcome);
+    }
+}
+
+#[test]
+fn a_reader_restores_a_single_checkpoint_that_another_epoch_has_left() {
+    let disk = Disk::formatted();
+    let log = disk.claim();
+    log.append_durable(&record(0, 0)).unwrap();
+    let mut reader = read_store::<Count>(disk.clone()).unwrap();
+    // The owner dies between the two checkpoints of a replacement.
+    log.checkpoint(qlog::Lsn(1), &Count(7).snapshot()).unwrap();
+    assert_eq!(reader.read().unwrap().0, 1);
+    let log = disk.claim();
+    assert_eq!(reader.read().unwrap().0, 1);
+    log.append_durable(&record(7, 0)).unwrap();
+    confirm(&log).unwrap();
+    assert_eq!(reader.read().unwrap().0, 8);
 }

@@ -42,6 +42,34 @@ fn a_store_keeps_what_it_acknowledged_and_never_fills_up() {
     assert!(changes > 500, "only {changes} changes");
 }
 
+#[test]
+fn a_failed_write_fails_the_opening_or_stops_the_store() {
+    let (mut claims, mut writes) = (0, 0);
+    for at in 1..12 {
+        let disk = Disk::new(vec![0; REGION_BYTES], 512, 4096, at);
+        let format = Format::for_region(REGION_BYTES as u64, 4096).unwrap();
+        format_store(&disk.port(0, None), format).unwrap();
+        let port = disk.port(1, Some((at, InjectedFault::WriteError)));
+        match open_store::<Digest>(Arc::new(port)) {
+            Ok(mut store) => {
+                let error = (0..20).find_map(|_| store.commit(b"a").err());
+                assert!(matches!(error, Some(StoreError::Write(_))), "{error:?}");
+                assert!(matches!(store.state(), Err(StoreError::Stopped)));
+                assert!(matches!(store.usage(), Err(StoreError::Stopped)));
+                assert!(matches!(store.commit(b"b"), Err(StoreError::Stopped)));
+                assert!(matches!(store.replace(Digest(1)), Err(StoreError::Stopped)));
+                writes += 1;
+            }
+            Err(error) => {
+                assert!(matches!(error, StoreError::Claim(_)), "{error}");
+                claims += 1;
+            }
+        }
+        open_store::<Digest>(Arc::new(disk.port(2, None))).unwrap();
+    }
+    assert!(claims > 0 && writes > 0, "{claims}, {writes}");
+}
+
 /// Returns the number of acknowledged changes.
 fn run(seed: u64) -> usize {
     let mut rng = Rng::new(seed);

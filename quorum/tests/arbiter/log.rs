@@ -33,7 +33,7 @@ impl Replay for ReplayedRecords {
 }
 
 impl World {
-    fn lun(&self, nexus: &str) -> Lun {
+    pub(super) fn lun(&self, nexus: &str) -> Lun {
         let name = format!("emu:{}?nexus={nexus}", self.0.join("disk").display());
         Lun::open(Box::new(emulated::open(&name, TIMEOUT).unwrap()), TIMEOUT).unwrap()
     }

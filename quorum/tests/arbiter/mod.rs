@@ -9,6 +9,7 @@
     reason = "a test waits for one event among many"
 )]
 
+mod errors;
 mod log;
 mod multipath;
 mod unresponsive_disk;

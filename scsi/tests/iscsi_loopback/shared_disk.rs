@@ -161,3 +161,67 @@ fn fencing_keeps_the_type_on_every_kind_of_disk() {
         }
     }
 }
+
+#[test]
+fn a_failed_change_can_be_repeated() {
+    let hosts = Hosts::new("at 1 on REGISTER: lie");
+    let mut disk = hosts.open("a");
+    disk.register(A).unwrap_err();
+    disk.register(A).unwrap();
+    assert_eq!(keys(&mut disk), [A, A]);
+
+    let hosts = Hosts::new("REGISTER: sense 05/24/00");
+    let refused = hosts.open("a").register(A);
+    assert!(
+        matches!(refused, Err(DiskError::Command { .. })),
+        "{refused:?}"
+    );
+}
+
+#[test]
+fn a_second_registrant_and_an_unusable_lock_have_different_errors() {
+    let hosts = Hosts::new("");
+    let _registrant = hosts.open("a").register(A).unwrap();
+    let impatient = hosts.access("a").timeout(Duration::from_secs(2));
+    let second = SharedDisk::open(&hosts.url(), &impatient)
+        .unwrap()
+        .register(A);
+    assert!(matches!(second, Err(DiskError::Busy(_))), "{second:?}");
+    std::fs::write(hosts.dir.join("b"), "not a directory").unwrap();
+    let unlocked = hosts.open("b").register(B);
+    assert!(
+        matches!(unlocked, Err(DiskError::Lock { .. })),
+        "{unlocked:?}"
+    );
+}
+
+#[test]
+fn errors_name_what_stands_in_the_way() {
+    let hosts = Hosts::new("");
+    let file = hosts.dir.join("disk");
+    let open = |file: &std::path::Path, host| {
+        let name = format!("emu:{}?nexus={host}&behaviour=tgt&size=1M", file.display());
+        SharedDisk::open(&name, &hosts.access(host))
+    };
+    assert!(matches!(
+        open(&file.join("missing"), "a"),
+        Err(DiskError::Open(_))
+    ));
+    let [a, b, c] = ["a", "b", "c"].map(|host| open(&file, host).unwrap());
+    a.register_with_aptpl(A).unwrap_err();
+    let mut holder = a.register(A).unwrap();
+    holder.reserve(ReservationType::WriteExclusive).unwrap();
+    let mut other = b.register(B).unwrap();
+    let reserved = other.reserve(ReservationType::WriteExclusive);
+    assert!(matches!(reserved, Err(DiskError::Reserved(held)) if held.key == Some(A)));
+    c.register(B).unwrap();
+    assert!(matches!(
+        other.unregister(),
+        Err(DiskError::StillRegistered(B))
+    ));
+
+    let another = hosts.dir.join("another");
+    open(&another, "a").unwrap();
+    std::fs::rename(another, file).unwrap();
+    assert!(matches!(a.register(A), Err(DiskError::Replaced)));
+}

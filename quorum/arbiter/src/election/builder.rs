@@ -137,8 +137,14 @@ impl Builder {
     /// this long. By default a leader stays for as long as its process runs, even if the rest of
     /// the program hangs.
     ///
-    /// It also limits each call of [`State`] in a replay, though not to less than a second. After
-    /// that, `open` or the campaign fails, and the disk is given up.
+    /// The timeout, though not less than a second, also limits each closure and each
+    /// [`State::apply`] of a new record. A leader that exceeds it loses the lead with
+    /// [`ErrorKind::Host`], however often it is fed, and does not acknowledge that record.
+    ///
+    /// What was acknowledged can always be replayed: `open` and a waiting campaign wait for a slow
+    /// replay, and only warn. While a node holds the disk, each call in a replay, a snapshot or a
+    /// restore may exceed the timeout by twice the slowest one that the node has completed. After
+    /// that it gives the disk up, and a campaign fails if that happens twice in a row.
     pub fn health_timeout(mut self, timeout: Duration) -> Self {
         self.health_timeout = Some(timeout);
         self
@@ -173,6 +179,7 @@ impl Builder {
     }
 
     /// Checks the settings and the disk, and replays the log. It blocks, and changes nothing.
+    /// The election then follows the log until it is dropped.
     ///
     /// # Errors
     /// A setting is invalid, or the disk is unreachable, in use on this host, or holds something
@@ -183,7 +190,7 @@ impl Builder {
         let candidate = Arc::new(Candidate::new(self)?);
         let follower = Follower::start(Arc::clone(&candidate))?;
         // A campaign waits out a disk that has just become unreachable.
-        if let Err(error) = follower.catch_up()
+        if let Err(error) = follower.catch_up(|| false)
             && !error.is_transient()
         {
             return Err(error);

@@ -56,6 +56,6 @@ fn explain<S: State + 'static>(error: Error, follower: &Follower<S>) -> Error {
     if !matches!(error.kind(), ErrorKind::InUse | ErrorKind::InvalidInput) {
         return error;
     }
-    let of_the_log = follower.catch_up().err();
+    let of_the_log = follower.catch_up(|| false).err();
     (of_the_log.filter(|it| it.kind() == ErrorKind::InvalidInput)).unwrap_or(error)
 }

@@ -1,93 +1,92 @@
-//! The thread that follows the log, for a node's readers and for its campaign.
-//!
-//! Invariants:
-//! * It reads the disk only while a request waits, and for all readers together once per interval.
-//! * It has its own connection, so its reads never queue in front of the arbiter's commands.
+//! What readers and campaigns ask of the threads that follow the log.
 
 use super::candidate::Candidate;
 use super::events::Level;
+use super::following::{self, Listener, Message, Outcome, Request};
 use super::pending::{self, Pending};
 use super::reading::Reading;
-use super::replica::Replica;
-use super::{Error, ErrorKind, State};
+use super::stopwatch::Call;
+use super::{Error, ErrorKind, InDoubt, State};
 use crate::arbiter::{QuorumLog, now};
-use crate::internal::threads;
 use crate::lun::LunReader;
 use qlog::{Lsn, Root, Storage};
 use quorum_protocol::Instant;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::Sender;
 use std::time::Duration;
 
-/// The longest pause between two reads of the log while a request waits.
-const INTERVAL_MAX: Duration = Duration::from_millis(250);
-/// How long the disk stays open after the last request.
-const LINGER: Duration = Duration::from_secs(5);
+/// How long a campaign waits for a replay before it attends to something else.
+const PATIENCE: Duration = Duration::from_millis(250);
 
-/// The latest outcome of following: the state if there is one, and why it may be out of date.
-struct Outcome<'a, S> {
-    reading: Option<Reading<&'a S>>,
-    error: Option<&'a Error>,
+/// What a reader waits for.
+pub(super) enum Wanted {
+    Any,
+    OtherThan(Reading<()>),
+    Position(u64),
+    Settled(InDoubt),
 }
 
-/// Inspects each outcome, and returns whether its caller still waits.
-type Listener<S> = Box<dyn FnMut(&Outcome<'_, S>) -> bool + Send>;
+impl Wanted {
+    fn accepts<T>(&self, reading: &Reading<T>) -> bool {
+        match self {
+            Self::Any => true,
+            Self::OtherThan(known) => known.differs_from(&reading.with(())),
+            Self::Position(position) => reading.position >= *position,
+            Self::Settled(commit) => reading.settles(*commit),
+        }
+    }
 
-struct Request<S> {
-    /// Whether the log must be read first, however recent the last read is.
-    is_urgent: bool,
-    listener: Listener<S>,
+    /// Returns whether the wait ends at an unreachable disk, which was found before or after it
+    /// began.
+    const fn ends_at_outage(&self, is_earlier: bool) -> bool {
+        match self {
+            Self::Any => true,
+            Self::OtherThan(_) => !is_earlier,
+            Self::Position(_) | Self::Settled(_) => false,
+        }
+    }
 }
 
-/// A handle to the thread, which exits when all handles are gone and nobody waits.
+/// A handle to the threads, which exit when it is gone and no caller waits.
 pub(super) struct Follower<S> {
     candidate: Arc<Candidate>,
-    requests: Sender<Request<S>>,
+    requests: Sender<Message<S>>,
     /// The LSN after the last record that was replayed, or 0 after a failure.
     replayed: Arc<AtomicU64>,
 }
 
 impl<S: State + 'static> Follower<S> {
     pub(super) fn start(candidate: Arc<Candidate>) -> Result<Arc<Self>, Error> {
-        let (requests, inbox) = channel();
         let replayed = Arc::<AtomicU64>::default();
-        let shared = (Arc::clone(&candidate), Arc::clone(&replayed));
-        let run = move || serve(&shared.0, &inbox, &shared.1);
-        threads::spawn("election-follow", run).map_err(|_| Error::thread_failed())?;
         Ok(Arc::new(Self {
+            requests: following::start(Arc::clone(&candidate), Arc::clone(&replayed))?,
             candidate,
-            requests,
             replayed,
         }))
     }
 
-    /// Evaluates `view` at once, or as soon as the state or the leader differs from `known`.
+    /// Evaluates `view` as soon as the state is the wanted one.
     pub(super) fn read<T: Send + 'static>(
         &self,
-        known: Option<Reading<()>>,
+        wanted: Wanted,
         view: impl FnOnce(&S) -> T + Send + 'static,
     ) -> Pending<Result<Reading<T>, Error>> {
-        let (callbacks, mut view) = (self.candidate.callbacks, Some(view));
-        let candidate = Arc::clone(&self.candidate);
-        let pending = self.request(false, move |outcome| {
-            let is_wanted = |it: &&Reading<&S>| {
-                known
-                    .as_ref()
-                    .is_none_or(|known| known.differs_from(&it.with(())))
-            };
-            match outcome.reading.as_ref().filter(is_wanted) {
+        let (callbacks, mut view, mut is_first) = (self.candidate.callbacks, Some(view), true);
+        let pending = self.request(Instant::ZERO, move |outcome| {
+            let ends_at_outage = wanted.ends_at_outage(std::mem::take(&mut is_first));
+            match outcome.reading.as_ref().filter(|it| wanted.accepts(it)) {
                 Some(reading) if outcome.error.is_none_or(Error::is_transient) => {
                     let view = view.take()?;
-                    let run = || callbacks.run(ErrorKind::Host, || view(reading.value));
-                    Some(
-                        candidate
-                            .follower_clock
-                            .time(run)
-                            .map(|it| reading.with(it)),
-                    )
+                    let value = callbacks.run_closure(ErrorKind::Host, || view(reading.value));
+                    Some(value.map(|it| reading.with(it)))
                 }
-                Some(_) | None => outcome.error.cloned().map(Err),
+                Some(_) | None => {
+                    let error = outcome
+                        .error
+                        .filter(|it| ends_at_outage || !it.is_transient());
+                    error.cloned().map(Err)
+                }
             }
         });
         pending.outside_of(callbacks, || {
@@ -95,21 +94,29 @@ impl<S: State + 'static> Follower<S> {
         })
     }
 
-    /// Blocks until the log has been replayed to its present end.
-    pub(super) fn catch_up(&self) -> Result<(), Error> {
-        let mut pending = self.update();
-        loop {
-            if let Some(result) = pending.wait_timeout(INTERVAL_MAX) {
+    /// Blocks until the log has been replayed to its present end, however slow that is, or until
+    /// the caller `has_left`.
+    pub(super) fn catch_up(&self, has_left: impl Fn() -> bool) -> Result<(), Error> {
+        let (mut pending, mut has_warned) = (self.update(), false);
+        while !has_left() {
+            if let Some(result) = pending.wait_timeout(PATIENCE) {
                 return result;
             }
-            (self.candidate.follower_clock).check(self.candidate.options.health_timeout)?;
+            match check_progress(&self.candidate) {
+                Err(hang) if !hang.is_transient() => return Err(hang),
+                Err(delay) if !std::mem::replace(&mut has_warned, true) => {
+                    self.candidate.events.emit(Level::Warning, delay);
+                }
+                Err(_) | Ok(()) => {}
+            }
         }
+        Err(Error::not_leader("the campaign was withdrawn"))
     }
 
     /// Follows the log until the result is dropped, or this node turns out to be unable to lead.
     pub(super) fn keep_up(&self) -> Pending<Result<(), Error>> {
         let (candidate, mut was_damaged) = (Arc::clone(&self.candidate), false);
-        self.request(false, move |outcome| {
+        self.request(Instant::ZERO, move |outcome| {
             // A live leader repairs damage, and then still needs its standby.
             let damage = outcome.error.filter(|it| it.is_damage());
             if let Some(damage) = damage.filter(|_| !was_damaged) {
@@ -125,14 +132,14 @@ impl<S: State + 'static> Follower<S> {
     }
 
     fn update(&self) -> Pending<Result<(), Error>> {
-        self.request(true, |outcome| {
+        self.request(now(), |outcome| {
             Some(outcome.error.cloned().map_or(Ok(()), Err))
         })
     }
 
     fn request<T: Send + 'static>(
         &self,
-        is_urgent: bool,
+        since: Instant,
         mut decide: impl FnMut(&Outcome<'_, S>) -> Option<Result<T, Error>> + Send + 'static,
     ) -> Pending<Result<T, Error>> {
         let (promise, pending) = pending::pair(Err(Error::thread_failed()));
@@ -146,52 +153,33 @@ impl<S: State + 'static> Follower<S> {
             }
             waiting.is_some()
         });
-        let _dropping_reports_it = self.requests.send(Request {
-            is_urgent,
-            listener,
-        });
+        let request = Message::Request(Request { since, listener });
+        let _dropping_reports_it = self.requests.send(request);
         pending
     }
 }
 
-fn serve<S: State>(candidate: &Candidate, inbox: &Receiver<Request<S>>, replayed: &AtomicU64) {
-    let interval = INTERVAL_MAX.min(candidate.times().defend_interval);
-    let (mut replica, mut waiting) = (Replica::<S>::new(), Vec::<Request<S>>::new());
-    let (mut disk, mut error, mut due) = (None, None, Instant::ZERO);
-    loop {
-        let pause = if waiting.is_empty() {
-            LINGER
-        } else {
-            due.saturating_since(now())
-        };
-        match inbox.recv_timeout(pause) {
-            Ok(request) => waiting.push(request),
-            Err(RecvTimeoutError::Timeout) => {}
-            Err(RecvTimeoutError::Disconnected) if waiting.is_empty() => return,
-            Err(RecvTimeoutError::Disconnected) => std::thread::sleep(pause),
-        }
-        waiting.extend(inbox.try_iter());
-        if waiting.is_empty() {
-            disk = None;
-            continue;
-        }
-        if now() >= due || waiting.iter().any(|it| it.is_urgent) {
-            // After a failure the disk is opened again, because its paths may have changed.
-            let opened = disk.take().map_or_else(|| candidate.open_reader(), Ok);
-            let updated = opened.and_then(|it| replica.update(candidate, &it).map(|()| it));
-            error = updated.map(|it| disk = Some(it)).err();
-            due = now() + interval;
-        }
-        let outcome = Outcome {
-            reading: replica.reading(),
-            error: error.as_ref(),
-        };
-        replayed.store(
-            outcome.reading.as_ref().map_or(0, |it| it.position + 1),
-            Ordering::Relaxed,
-        );
-        waiting.retain_mut(|it| (it.listener)(&outcome));
+impl<S> Drop for Follower<S> {
+    fn drop(&mut self) {
+        let _thread_has_exited = self.requests.send(Message::Closed);
     }
+}
+
+/// Fails while the program's code holds up the follower. For a replay the error is transient,
+/// because the node must be able to lead once it has completed that.
+pub(super) fn check_progress(candidate: &Candidate) -> Result<(), Error> {
+    let overdue = candidate.follower_stopwatch.overdue();
+    match overdue.or_else(|| candidate.fetcher_stopwatch.overdue()) {
+        None => Ok(()),
+        Some(Call::Closure) => Err(Call::Closure.hangs()),
+        Some(Call::Commit | Call::Replay | Call::Snapshot) => Err(slow_replay()),
+    }
+}
+
+pub(super) fn slow_replay() -> Error {
+    let why = "a call of `State` in the replay of the log has outlasted the health timeout";
+    let advice = "this node contends once it has caught up; if the call hangs, restart the program";
+    Error::new(ErrorKind::NotLeader, why).advise(advice)
 }
 
 /// The log as a campaign's arbiter reads it. A hand-over is accepted only after its replay.
@@ -212,6 +200,6 @@ impl<S: State + 'static> QuorumLog for FollowedLog<S> {
 
     fn accepts_hand_over(&mut self, end: Lsn) -> bool {
         let has_replayed = || self.1.replayed.load(Ordering::Relaxed) >= end.0;
-        has_replayed() || self.1.update().wait_timeout(INTERVAL_MAX).is_some() && has_replayed()
+        has_replayed() || self.1.update().wait_timeout(PATIENCE).is_some() && has_replayed()
     }
 }

@@ -1,5 +1,6 @@
 //! What any node can read from an election's log.
 
+use super::InDoubt;
 use std::time::Duration;
 
 /// The result of [`Election::read`](super::Election::read).
@@ -10,12 +11,15 @@ pub struct Reading<T> {
     pub value: T,
     /// The number of records behind that state. It is comparable between nodes.
     pub position: u64,
-    /// How long ago this node last read the log to its end. It grows while the disk is unreachable.
+    /// How long ago this node last read the log to its end, and applied it. It grows while the disk
+    /// is unreachable, and while the node is slower than the leader.
     pub age: Duration,
     /// The last leader, unless it has resigned. It may have died, or been dropped.
     pub leader: Option<LeaderInfo>,
     /// How often the state was restored, which can change it without a record.
     pub(super) restores: u64,
+    /// The state has every commit that a term before this one has stored, or will ever store.
+    pub(super) settled_below: u64,
 }
 
 /// A leader, as its log describes it.
@@ -39,7 +43,13 @@ impl<T> Reading<T> {
             age: self.age,
             leader: self.leader.clone(),
             restores: self.restores,
+            settled_below: self.settled_below,
         }
+    }
+
+    /// Returns whether a commit that this state lacks can no longer take effect.
+    pub(super) fn settles(&self, commit: InDoubt) -> bool {
+        commit.term < self.settled_below || commit.position.is_some_and(|it| it <= self.position)
     }
 
     pub(super) fn differs_from(&self, other: &Self) -> bool {

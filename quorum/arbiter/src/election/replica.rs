@@ -1,92 +1,104 @@
-//! A node's own copy of the state, which it keeps current by reading the log.
+//! A node's own copy of the state, which it keeps current with what was read from the log.
 
 use super::candidate::Candidate;
 use super::reading::{LeaderInfo, Reading};
+use super::stopwatch::Timed;
 use super::{Error, ErrorKind, State, log_format};
 use crate::arbiter::now;
-use crate::lun::LunReader;
-use qlog::internal::{Follower, catch_up, try_unconfirmed};
-use qlog::{Lsn, OpenError};
+use qlog::Lsn;
+use qlog::internal::{Follower as Log, catch_up, try_unconfirmed};
 use quorum_protocol::Instant;
 
 pub(super) struct Replica<S> {
-    log: Follower,
     /// `None` before the first read, and after a replay has failed.
-    state: Option<S>,
-    /// When the last successful read began.
-    read_at: Instant,
+    current: Option<(Timed<S>, Progress)>,
     restores: u64,
-    /// The last of the unconfirmed records that the state is known to accept.
-    tried: Option<Lsn>,
+    /// The last of the records that were unconfirmed after the previous read.
+    unconfirmed: Option<Lsn>,
+    /// Whether the state is known to accept those records.
+    has_tried: bool,
+}
+
+/// What a complete replay has found, in addition to the state.
+struct Progress {
+    /// Its age is not kept up to date.
+    reading: Reading<()>,
+    /// When the read behind it began.
+    read_at: Instant,
+}
+
+impl Progress {
+    fn of<'a, S>(&self, state: &'a Timed<S>, position: Option<Lsn>) -> Reading<&'a S> {
+        Reading {
+            position: position.map_or(self.reading.position, |lsn| lsn.0),
+            age: now().saturating_since(self.read_at),
+            ..self.reading.with(&state.0)
+        }
+    }
 }
 
 impl<S: State> Replica<S> {
-    pub(super) fn new() -> Self {
+    pub(super) const fn new() -> Self {
         Self {
-            log: Follower::default(),
-            state: None,
-            read_at: now(),
+            current: None,
             restores: 0,
-            tried: None,
+            unconfirmed: None,
+            has_tried: false,
         }
     }
 
-    /// Reads and applies what the log has gained. Fails unless this node could replay all of it.
-    pub(super) fn update(&mut self, candidate: &Candidate, disk: &LunReader) -> Result<(), Error> {
-        let is_first = self.state.is_none();
-        if is_first {
-            (self.log, self.tried) = (Follower::default(), None);
-        }
-        let (began, before) = (now(), self.last_unconfirmed());
-        match self.log.read(disk) {
-            Ok(()) => {}
-            Err(OpenError::NotALog) if self.log.cluster().is_some() => {
-                return Err(candidate.lost_log());
-            }
-            // The first leader has not written its first superblock yet, or is just writing it.
-            Err(OpenError::NotALog | OpenError::NoSuperblock { remains: 1 | 2 })
-                if self.log.cluster().is_none() => {}
-            Err(error) => return Err(Error::from_read(error)),
-        }
-        let state = self.state.take();
-        if let Some(label) = self.log.cluster() {
+    /// Applies what a read that began at `read_at` has added to `log`, and calls `pause` between
+    /// the records. Fails unless this node could replay all of them.
+    pub(super) fn update(
+        &mut self,
+        candidate: &Candidate,
+        log: &mut Log,
+        read_at: Instant,
+        pause: &mut dyn FnMut(Reading<&S>),
+    ) -> Result<(), Error> {
+        let (state, before) = self.current.take().unzip();
+        if let Some(label) = log.cluster() {
             log_format::check_label(label, candidate.expected_log())?;
         }
-        let clock = &candidate.follower_clock;
+        let mut pause = |state: &Timed<S>, position| {
+            if let Some(before) = &before {
+                pause(before.of(state, position));
+            }
+        };
         let replay = || {
             let mut state = state.unwrap_or_default();
-            self.restores +=
-                u64::from(catch_up(&mut self.log, &mut state, &|| clock.begin_step())?);
+            let is_restored = catch_up(log, &mut state, &mut pause)?;
+            self.restores += u64::from(is_restored);
             // A leader that has died confirms nothing more, but its successor must replay the rest.
-            let last = self.last_unconfirmed();
-            self.tried = self.tried.filter(|_| last == before);
-            if last != self.tried && (is_first || last == before) {
-                try_unconfirmed(&self.log, &state, &|| clock.begin_step())?;
-                self.tried = last;
+            let last = log.unconfirmed().last().map(|(lsn, _)| lsn);
+            let has_stayed = std::mem::replace(&mut self.unconfirmed, last) == last;
+            self.has_tried &= has_stayed && before.is_some();
+            if last.is_some() && !self.has_tried && (has_stayed || before.is_none()) {
+                try_unconfirmed(log, &state, &mut || pause(&state, Some(log.position())))?;
+                self.has_tried = true;
             }
-            Ok::<S, qlog::StoreError>(state)
+            Ok::<_, qlog::StoreError>(state)
         };
-        let replayed = clock.time(|| candidate.callbacks.run(ErrorKind::Host, replay))?;
-        self.state = Some(replayed.map_err(|error| Error::new(ErrorKind::BadLog, error))?);
-        self.read_at = began;
+        let replayed = candidate.callbacks.run(ErrorKind::Host, replay)?;
+        let state = replayed.map_err(|error| Error::new(ErrorKind::BadLog, error))?;
+        let leader = log.owner().and_then(|(node, term, value)| {
+            let (node, term) = (u8::try_from(node).ok()?, term.0);
+            Some(LeaderInfo { node, term, value })
+        });
+        let reading = Reading {
+            value: (),
+            position: log.position().0,
+            age: now().saturating_since(read_at),
+            leader,
+            restores: self.restores,
+            settled_below: log.settled_below().0,
+        };
+        self.current = Some((state, Progress { reading, read_at }));
         Ok(())
     }
 
     pub(super) fn reading(&self) -> Option<Reading<&S>> {
-        let leader = self.log.owner().and_then(|(node, term, value)| {
-            let (node, term) = (u8::try_from(node).ok()?, term.0);
-            Some(LeaderInfo { node, term, value })
-        });
-        Some(Reading {
-            value: self.state.as_ref()?,
-            position: self.log.position().0,
-            age: now().saturating_since(self.read_at),
-            leader,
-            restores: self.restores,
-        })
-    }
-
-    fn last_unconfirmed(&self) -> Option<Lsn> {
-        self.log.unconfirmed().last().map(|(lsn, _)| lsn)
+        let (state, progress) = self.current.as_ref()?;
+        Some(progress.of(state, None))
     }
 }

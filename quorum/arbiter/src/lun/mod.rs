@@ -281,6 +281,11 @@ impl Lun {
         }
     }
 
+    /// Closes the devices as if all clones were dropped, which a thread that hangs cannot do.
+    pub(crate) fn close(&self) {
+        self.paths().all().iter().for_each(|path| path.close());
+    }
+
     pub(crate) fn paths(&self) -> &LunPaths {
         &self.shared.paths
     }

@@ -9,9 +9,10 @@ use super::{ATTENTIONS_MAX, READ_CAPACITY, lock};
 use crate::arbiter::LogPaths;
 use quorum_protocol::arbitration::PathId;
 use quorum_protocol::arbitration::internal::PathReport;
-use scsi::device::{Companion, Completion, Data, Device, DeviceError};
+use scsi::device::{Companion, Completion, Data, Device, DeviceError, ResetError};
 use scsi::internal::busy;
 use scsi::internal::transient::Transient;
+use scsi::reservation::{ResetScope, Unsent};
 use scsi::wire::capacity::ALLOCATION_LENGTH_16;
 use scsi::wire::cdb::{Cdb, Command};
 use scsi::wire::sense::key;
@@ -46,6 +47,19 @@ pub(super) enum LostWrite {
     Unreported,
     /// The arbiter knows of the write, and allows no other until it has fenced this path.
     Reported,
+}
+
+/// Stands in for a device that has been closed.
+struct Closed;
+
+impl Device for Closed {
+    fn execute(&mut self, _: &Cdb, _: Data<'_>, _: Duration) -> Result<Completion, DeviceError> {
+        Err(DeviceError::NotSent(Unsent::NoPath("it is closed".into())))
+    }
+
+    fn reset(&mut self, _: ResetScope, _: bool, _: Duration) -> Result<(), ResetError> {
+        Err(ResetError::Unsupported)
+    }
 }
 
 impl std::fmt::Debug for LunPath {
@@ -169,6 +183,10 @@ impl LunPath {
 
     pub(super) fn attach_companion(&self, with: Companion) {
         lock(&self.device).accompany(with);
+    }
+
+    pub(super) fn close(&self) {
+        let _open = std::mem::replace(&mut *lock(&self.device), Box::new(Closed));
     }
 
     fn record_outcome(&self, is_write: bool, outcome: &Result<Completion, DeviceError>) {
