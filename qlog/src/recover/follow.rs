@@ -307,7 +307,7 @@ impl View {
     }
 
     /// Reads the newest confirmed checkpoint. If it may hold a change that no record describes, it
-    /// becomes the base. Returns `None` if it is unreadable, or if later records were taken already.
+    /// becomes the base. Returns `None` if it is unreadable, or if later records were taken.
     fn adopt_checkpoint(&mut self, storage: &CheckedReads<'_>) -> Option<()> {
         let earlier = before_unconfirmed_checkpoint(storage, &self.superblock, self.end);
         let reference = earlier.as_ref().unwrap_or(&self.superblock).catalogues[0];

@@ -41,7 +41,7 @@ impl<S: State> Replay for StateReplay<S> {
 /// Applies what `log` has read. Returns whether it began again from a checkpoint or an empty log.
 ///
 /// Between two records, it lends `state` to `pause`, with the last record that it has applied to
-/// it in this call. The state never goes back, so one that begins again replaces it only at the end.
+/// it in this call. The state never goes back, so a restored one replaces it only at the end.
 ///
 /// # Errors
 /// [`StoreError::Replay`], after which `log` and `state` must be discarded.

@@ -98,7 +98,7 @@ impl Error {
     }
 
     /// Returns what [`Election::settle`](super::Election::settle) needs after
-    /// [`ErrorKind::OutcomeUnknown`]. It is `None` for all other errors, and if a closure has waited
+    /// [`ErrorKind::OutcomeUnknown`]. It is `None` for all other errors, and if a closure waited
     /// for its own election, in which case the operation has not even begun.
     #[must_use]
     pub const fn in_doubt(&self) -> Option<InDoubt> {

@@ -72,7 +72,7 @@ struct Following<S> {
     is_closed: bool,
 }
 
-/// Starts the thread, which keeps `replayed` at the LSN after its last record, or 0 after a failure.
+/// Starts the thread, which keeps `replayed` at the LSN after its last record, or 0 on failure.
 pub(super) fn start<S: State + 'static>(
     candidate: Arc<Candidate>,
     replayed: Arc<AtomicU64>,
