@@ -62,7 +62,7 @@ fn terms_show_how_they_began_and_where_some_are_missing() {
     assert_eq!(history["terms"].as_array().unwrap().len(), 20);
     assert_eq!(
         history["gaps"],
-        json!([{"first_epoch": 1, "last_epoch": 7, "expired": true}])
+        json!([{"first_epoch": 1, "last_epoch": 7, "expired": true, "salvaged": false}])
     );
 }
 
