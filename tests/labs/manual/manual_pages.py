@@ -34,6 +34,8 @@ ELSEWHERE = [
     ("performance.md", "mkdir -p target/release-0.1.4 && git archive", "benches/figures"),
     ("performance.md", "(cd target/release-0.1.4 && cargo build", "benches/figures"),
     ("performance.md", "benches/figures run", "benches/figures"),
+    ("performance.md", "cargo build --bin qctl --example follower_", "tests/labs/follower-lab"),
+    ("performance.md", "chrt -f 1 tests/labs/follower-lab", "tests/labs/follower-lab"),
 ]
 
 # The commands that nothing runs, and why.
