@@ -16,6 +16,8 @@ pub(crate) enum JoinRefusal {
     DatabaseFull,
     /// The machine belongs to another cluster.
     OtherCluster,
+    /// The machine is a witness of another cluster.
+    OtherWitness,
     Other,
 }
 
@@ -24,6 +26,8 @@ impl JoinRefusal {
     pub(crate) fn of(text: &str) -> Self {
         if text.starts_with(OTHER_CLUSTER) {
             Self::OtherCluster
+        } else if text.contains("is a witness of a cluster other than") {
+            Self::OtherWitness
         } else if text.contains("a moment ago") {
             Self::LeaseNotExpired
         } else if text.contains("the database would exceed") {

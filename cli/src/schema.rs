@@ -151,6 +151,10 @@ const SCHEMAS: &[(&str, SchemaGenerator)] = &[
     ("sim-cluster", document_schema::<sim::cluster::Document<'_>>),
     ("sim-growth", document_schema::<sim::growth::Document>),
     ("witness-join", document_schema::<witness::JoinDocument<'_>>),
+    (
+        "witness-leave",
+        document_schema::<witness::leave::LeaveDocument>,
+    ),
     ("witness-list", document_schema::<requests::HostedDisks>),
     ("witness-status", document_schema::<WitnessStatus>),
 ];

@@ -8,6 +8,7 @@
 use super::remote;
 use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
 use quorum::service::admin::{self, AdminClient, AdminError};
+use quorum::service::hosted::witness::WitnessSeat;
 use quorum::service::node::{Changed, Places, Seat, Status};
 use quorum::service::requests::{GetConfig, GetStatus, Request, Terms};
 use std::collections::BTreeMap;
@@ -110,6 +111,14 @@ impl Host {
         let runs = !matches!(error, AdminError::NotRunning(_));
         if runs || !matches!(Seat::read(&self.places().state), Ok(None)) {
             return failure(error);
+        }
+        if let Ok(Some(seat)) = WitnessSeat::read(&self.places()) {
+            let message = format!(
+                "this machine is a witness of {}, and not a node",
+                seat.cluster
+            );
+            let next = "qctl witness status   (run other commands on a node)";
+            return Failure::new(Exit::NotReady, message, next);
         }
         Failure::new(Exit::NotReady, NO_CLUSTER_MESSAGE, NO_CLUSTER_ADVICE)
     }

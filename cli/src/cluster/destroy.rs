@@ -1,7 +1,10 @@
 //! `qctl cluster destroy`: destroys a cluster and releases its quorum disk.
 
+use super::deletions::{Deletions, shortened};
 use super::lost_owners::LostOwners;
 use crate::client::host::{Host, QUERY_TIMEOUT};
+use crate::client::remote;
+use crate::node::local_seat;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
 use qctl_toolkit::common::output::{HEALTHY_STYLE, Report};
@@ -20,14 +23,12 @@ const STOP_TIMEOUT: Duration = Duration::from_mins(30);
 /// Timeout for the destroy request. The service times out sooner and reports the reason.
 const DESTROY_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Maximum number of groups named in the plan.
-const LISTED_GROUPS_MAX: usize = 10;
-
 /// `qctl cluster destroy`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
-Stops every group, releases the quorum disk, and makes every node forget the
-cluster. Data on disks is kept. Every node must be online, or evicted first.
+Stops every group, releases the quorum disk, and makes every node and witness
+forget the cluster. Data on disks is kept, but all secrets are deleted.
+Every node must be online, or evicted first.
 It names earlier owners that lost the disk and may still have queued writes.
 
 Examples:
@@ -60,7 +61,12 @@ impl Args {
         if self.yes {
             lost.warn(context);
         }
-        let report = |destruction| DestroyReport { destruction, lost };
+        let deletions = Deletions::find(&self.host)?;
+        let report = |destruction| DestroyReport {
+            destruction,
+            deletions,
+            lost,
+        };
         if self.dry_run {
             context.output.report(&report(plan))?;
             return Ok(Exit::Done);
@@ -77,6 +83,7 @@ impl Args {
     }
 
     fn destroy(&self, context: &mut Context) -> Result<Destruction, Failure> {
+        let seat = local_seat::read_seat(&self.host).ok().flatten();
         context.output.progress("stopping the groups");
         let reason = "the cluster is being destroyed";
         self.host.change(&StopCluster {}, reason, STOP_TIMEOUT)?;
@@ -97,6 +104,9 @@ impl Args {
         while self.host.status().is_ok() && Instant::now() < until {
             std::thread::sleep(Duration::from_millis(20));
         }
+        if let Some(seat) = seat.filter(|_| remote::destination().is_none()) {
+            local_seat::wait_for_ports(&seat);
+        }
         Ok(done)
     }
 }
@@ -106,6 +116,8 @@ impl Args {
 pub(crate) struct DestroyReport {
     #[serde(flatten)]
     destruction: Destruction,
+    #[serde(flatten)]
+    deletions: Deletions,
     #[serde(flatten)]
     lost: LostOwners,
 }
@@ -137,23 +149,24 @@ impl Report for DestroyReport {
                 page,
                 "{HEALTHY_STYLE}destroyed{HEALTHY_STYLE:#} cluster {cluster} with {nodes}; {disk} is released"
             )?;
+            self.deletions.write_result(page)?;
             return writeln!(
                 page,
                 "next      qctl cluster create NAME{again}   (creates a new cluster)"
             );
         }
-        let mut named = groups[..groups.len().min(LISTED_GROUPS_MAX)].join(", ");
-        if groups.is_empty() {
-            named += "no group";
-        } else if groups.len() > LISTED_GROUPS_MAX {
-            named += &format!(" and {} more", groups.len() - LISTED_GROUPS_MAX);
-        }
+        let named = if groups.is_empty() {
+            "no group".to_owned()
+        } else {
+            shortened(groups)
+        };
         writeln!(page, "would stop     {named}")?;
         writeln!(
             page,
             "would release  {disk}; data on this and other disks is kept"
         )?;
         writeln!(page, "would forget   the cluster {cluster}, on {nodes}")?;
+        self.deletions.write_plan(page)?;
         let warning = self.lost.warning();
         warning.map_or(Ok(()), |text| writeln!(page, "warning        {text}"))
     }

@@ -3,8 +3,8 @@
 use super::create::local_node;
 use crate::client::host::{Host, QUERY_TIMEOUT};
 use crate::compat::JoinRefusal;
-use crate::node::admission::{admission_notice, founding_failure, read_token};
-use crate::node::listen::{ListenArgs, lost_address};
+use crate::node::admission::{KeyChange, admission_notice, founding_failure, read_token};
+use crate::node::listen::{ListenArgs, require_own_address};
 use crate::node::local_seat::{self, LEAVE_HINT, MembershipState, already_member_error};
 use crate::node::service;
 use crate::status::quorum_disks::{sole_voter, write_warning};
@@ -20,7 +20,7 @@ use quorum::service::node::{DiskNames, Seat, Status};
 use quorum::service::requests::{Invitation, Invite, InviteWitness, Reseat, SetConfig, Terms};
 use quorum_core::arbitration::Mode;
 use quorum_core::internal::Kind;
-use quorum_service::membership::founding::internal::profile_in_force;
+use quorum_service::membership::founding::internal::{present_key, profile_in_force};
 use schemars::JsonSchema;
 use scsi::disk::Options;
 use serde::Serialize;
@@ -236,6 +236,7 @@ impl Join {
         context.output.report(&JoinReport {
             changed: self.apply_no_disk(&seat.own_name)?,
             seat,
+            key: KeyChange::Kept,
             sole_voter: None,
         })?;
         Ok(Exit::Done)
@@ -257,7 +258,7 @@ impl Join {
             Some(_) | None => self.listen.name()?,
         };
         let addresses = match &kept {
-            Some(seat) if !self.listen.has_addresses() && lost_address(seat).is_none() => {
+            Some(seat) if !self.listen.has_addresses() && require_own_address(seat).is_ok() => {
                 seat.listen.clone()
             }
             Some(seat) if service::is_running(&self.host) => {
@@ -272,6 +273,7 @@ impl Join {
         let is_unused = self.no_disk || self.disk().is_some_and(|disk| disk.starts_with('/'));
         let mut applicant = node.clone();
         applicant.initiator.take_if(|_| is_unused);
+        let former_key = present_key(&places.config);
         let answer = request_admission(&places, token, &applicant, kept.as_ref(), JOIN_TIMEOUT);
         drop(notice);
         context.output.progress("");
@@ -316,9 +318,11 @@ impl Join {
         if !self.no_disk && kept.is_none() {
             require_exclusion(context, &places.state, &seat, &wwid)?;
         }
+        let key = KeyChange::since(former_key.as_deref(), &places.config);
         let reseat = Reseat {
             seat: seat.clone(),
-            anew: kept.is_some_and(|kept| kept.node != seat.node),
+            // The old replica does not list a new key.
+            anew: kept.is_some_and(|kept| kept.node != seat.node || key != KeyChange::Kept),
             moved: false,
         };
         local_seat::take_new_seat(&self.host, &reseat)?;
@@ -334,6 +338,7 @@ impl Join {
         context.output.report(&JoinReport {
             seat,
             changed: true,
+            key,
             sole_voter: sole_voter(&self.host).filter(|_| is_second),
         })?;
         Ok(Exit::Done)
@@ -400,9 +405,26 @@ fn disk_warning(context: &Context, disk: &str, wwid: &str) -> Option<String> {
 }
 
 pub(crate) fn wait_for_membership(context: &mut Context, host: &Host) -> Result<(), Failure> {
-    let until = Instant::now() + JOIN_TIMEOUT;
     let text = "waiting for the other nodes; check that both UDP ports (3343 and 3344 by default) are open";
-    let _notice = SlowNotice::new(text.to_owned());
+    let failure = Failure::new(
+        Exit::TimedOut,
+        "this machine has joined the cluster, but cannot reach any other node yet",
+        "qctl events   (shows the cause); UDP ports 3343 and 3344 must be open",
+    );
+    wait_for_owner(context, host, JOIN_TIMEOUT, text, failure)
+}
+
+/// Waits until this node has an owner and its database. Shows `notice` if that takes long, and
+/// returns `failure` after `timeout`.
+pub(super) fn wait_for_owner(
+    context: &mut Context,
+    host: &Host,
+    timeout: Duration,
+    notice: &str,
+    failure: Failure,
+) -> Result<(), Failure> {
+    let until = Instant::now() + timeout;
+    let _notice = SlowNotice::new(notice.to_owned());
     loop {
         // The service is briefly unresponsive while it restarts as a new incarnation.
         let status = host.status();
@@ -417,11 +439,7 @@ pub(crate) fn wait_for_membership(context: &mut Context, host: &Host) -> Result<
         refuse_twin(host)?;
         if Instant::now() >= until {
             status?;
-            return Err(Failure::new(
-                Exit::TimedOut,
-                "this machine has joined the cluster, but cannot reach any other node yet",
-                "qctl events   (shows the cause); UDP ports 3343 and 3344 must be open",
-            ));
+            return Err(failure);
         }
         context
             .output
@@ -446,6 +464,7 @@ fn refuse_twin(host: &Host) -> Result<(), Failure> {
 struct JoinReport {
     seat: Seat,
     changed: bool,
+    key: KeyChange,
     /// The machine that hosts the cluster's only voting quorum disk.
     sole_voter: Option<String>,
 }
@@ -465,6 +484,8 @@ pub(crate) struct JoinDocument<'a> {
     disk: &'a str,
     /// False if nothing had to change.
     changed: bool,
+    /// What has happened to this machine's key.
+    key: KeyChange,
 }
 
 impl Report for JoinReport {
@@ -480,6 +501,7 @@ impl Report for JoinReport {
             number: self.seat.node,
             disk: &self.seat.disk,
             changed: self.changed,
+            key: self.key,
         };
         json!(document)
     }
@@ -491,6 +513,8 @@ impl Report for JoinReport {
             page,
             "{HEALTHY_STYLE}{word:<9}{HEALTHY_STYLE:#} {own_name} is a node of {name}"
         )?;
+        let renewal = "run qctl cluster upgrade and qctl node leave, and join again";
+        self.key.write(page, renewal)?;
         let alone = self.sole_voter.as_deref();
         alone.map_or(Ok(()), |host| write_warning(page, "note", host))
     }

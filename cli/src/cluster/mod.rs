@@ -4,6 +4,7 @@ mod address;
 mod cancel;
 mod check;
 pub(crate) mod create;
+mod deletions;
 pub(crate) mod destroy;
 pub(crate) mod disk;
 pub(crate) mod disk_set;

@@ -9,7 +9,11 @@ use qctl_toolkit::common::output::SlowNotice;
 use quorum::service::comms::JoinError;
 use quorum::service::founding::FoundingError;
 use quorum::service::invite::Token;
-use std::io::{self, IsTerminal, Read};
+use quorum_service::membership::founding::internal::present_key;
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::io::{self, IsTerminal, Read, Write};
+use std::path::Path;
 
 /// Maximum number of bytes read for a token.
 const TOKEN_BYTES_MAX: u64 = 8192;
@@ -28,6 +32,38 @@ pub(crate) fn read_token(context: &mut Context) -> Result<Token, Failure> {
         return Err(wrong("there is no token on standard input".into()));
     }
     text.trim().parse().map_err(|why| wrong(format!("{why}")))
+}
+
+/// What a join has done to the machine's key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum KeyChange {
+    /// The machine had no key.
+    Created,
+    /// A new key has replaced the old one.
+    Replaced,
+    /// The machine has kept its key.
+    Kept,
+}
+
+impl KeyChange {
+    /// Compares the key in the directory `config` with the fingerprint that it had `before`.
+    pub(crate) fn since(before: Option<&str>, config: &Path) -> Self {
+        match before {
+            None => Self::Created,
+            Some(_) if before == present_key(config).as_deref() => Self::Kept,
+            Some(_) => Self::Replaced,
+        }
+    }
+
+    /// Writes a line for a machine that had a key. `renewal` says how to get a new one.
+    pub(crate) fn write(self, page: &mut dyn Write, renewal: &str) -> io::Result<()> {
+        match self {
+            Self::Created => Ok(()),
+            Self::Replaced => writeln!(page, "key       is new; the cluster refuses the old one"),
+            Self::Kept => writeln!(page, "key       is unchanged; for a new one, {renewal}"),
+        }
+    }
 }
 
 /// Names the inviting node's port if the admission is slow.
@@ -60,6 +96,9 @@ fn admission_failure(why: &JoinError) -> Failure {
                     "repeat this command with the same token once the old node's lease has expired"
                 }
                 JoinRefusal::DatabaseFull => "do that on a node of the cluster, then join again",
+                JoinRefusal::OtherWitness => {
+                    "if that cluster no longer needs this witness: qctl witness leave --yes; then join again"
+                }
                 JoinRefusal::OtherCluster | JoinRefusal::Other => start_over,
             };
             Failure::new(Exit::Unsafe, message, next)
@@ -68,6 +107,11 @@ fn admission_failure(why: &JoinError) -> Failure {
             Failure::new(Exit::Unsafe, message, start_over)
         }
     }
+}
+
+/// Returns whether a cluster has refused this machine because it is a witness of another.
+pub(crate) fn is_witness_elsewhere(why: &FoundingError) -> bool {
+    matches!(why, FoundingError::NotAdmitted(JoinError::Refused(text)) if JoinRefusal::of(text) == JoinRefusal::OtherWitness)
 }
 
 /// Returns the exit code and the suggested next step for an error in creating, joining or

@@ -14,6 +14,7 @@ use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use quorum::service::node::{Seat, SetAside, Status, forget_if_left};
 use quorum::service::requests::{ForgetCluster, Reseat};
+use quorum_net::listen::is_missing;
 use scsi::disk::Options;
 use std::io;
 use std::time::{Duration, Instant};
@@ -103,16 +104,23 @@ pub(crate) fn membership_state(
     }
 }
 
-/// Waits for the service to exit after it has discarded its cluster membership.
-fn wait_for_exit(host: &Host, seat: &Seat) -> Result<(), Failure> {
+/// Waits, with a timeout, until a service that is exiting has closed the ports of `seat`.
+pub(crate) fn wait_for_ports(seat: &Seat) {
     // The service closes its Unix socket first, but keeps its network ports open until it exits. If
     // another process holds one of the ports, the next attempt to open that port reports the error.
     let until = Instant::now() + EXIT_TIMEOUT;
-    while service::is_running(host)
-        || check_can_listen(&seat.listen).is_err() && Instant::now() < until
-    {
+    let present = seat.listen.iter().filter(|one| !is_missing(**one));
+    while check_can_listen(present.clone()).is_err() && Instant::now() < until {
         std::thread::sleep(Duration::from_millis(10));
     }
+}
+
+/// Waits for the service to exit after it has discarded its cluster membership.
+fn wait_for_exit(host: &Host, seat: &Seat) -> Result<(), Failure> {
+    while service::is_running(host) {
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    wait_for_ports(seat);
     if let Ok(None) = Seat::read(&host.places().state) {
         return Ok(());
     }

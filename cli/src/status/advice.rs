@@ -2,6 +2,7 @@
 
 use super::failed_resource_name;
 use super::findings::Findings;
+use super::network_advice;
 use super::profile_advice;
 use super::quorum_advice::{self, is_unexpectedly_offline};
 use quorum::service::node::{Condition, Group, Status};
@@ -53,6 +54,9 @@ pub(super) fn next_steps(
             "bring {disk} back. Until then LEAVE ALL OTHER MACHINES OFF"
         )];
     }
+    if let Some(step) = network_advice::cut_off_step(status, findings) {
+        return vec![step];
+    }
     if findings.first(Kind::Isolated).is_some() {
         let own = &status.seen_by;
         return vec![format!(
@@ -64,7 +68,20 @@ pub(super) fn next_steps(
         return profile_advice::steps(status, change, slow_disk_step(findings));
     }
     if status.owner.is_none() {
+        if findings.with_reason("logs-lost").next().is_some() {
+            return quorum_advice::steps_for_lost_logs(status);
+        }
         // The steps for a lost disk would mislead.
+        let no_owner = findings.first(Kind::NoOwner);
+        if let Some(owner) = no_owner.and_then(|one| one.details.get("defender")?.as_str()) {
+            let own = &status.seen_by;
+            return vec![
+                format!("run qctl status on {owner}   (shows where the groups run)"),
+                format!(
+                    "repair the network between {own} and {owner}; a firewall may block only one direction"
+                ),
+            ];
+        }
         if let Some(step) = slow_disk_step(findings) {
             return vec![step];
         }
@@ -90,7 +107,8 @@ pub(super) fn next_steps(
     }
     let missing = status.nodes.iter();
     for node in missing.filter(|node| is_unexpectedly_offline(node)) {
-        steps.push(offline_node_step(findings, roll, &node.name));
+        let step = offline_node_step(findings, roll, &node.name);
+        steps.extend(step.lines().map(str::to_owned));
     }
     for name in names_to_unhold(&status.groups) {
         steps.push(format!(
@@ -118,6 +136,7 @@ pub(super) fn next_steps(
         .iter()
         .filter(|node| node.leaving && node.state == "offline");
     steps.extend(left.map(|node| format!("start {}, or run qctl cluster start on it", node.name)));
+    steps.extend(narrowed_steps(findings));
     // If nodes are offline or paused, the steps above already name them.
     let all_are_on = steps.is_empty();
     let is_bound = |group: &&Group| all_are_on && findings.has(Kind::NoFailoverTarget, &group.name);
@@ -130,6 +149,7 @@ pub(super) fn next_steps(
             "qctl why {name}   (shows why no other node can run it)"
         ));
     }
+    steps.extend(network_advice::steps(findings));
     steps.extend(certificate_step(findings));
     if steps.is_empty() {
         steps.push("qctl why   (shows the cause)".to_owned());
@@ -189,9 +209,29 @@ fn offline_node_step(findings: &Findings, roll: Option<&RollStatus>, name: &str)
         );
     }
     format!(
-        "start {name}, or run qctl cluster start on it. If it is gone for good: qctl node evict \
-         {name}"
+        "start {name}, or run qctl cluster start on it. If it is gone for good, replace it:\n\
+         qctl cluster invite --replaces {name} | ssh NEW qctl cluster join --name {name}\n\
+         only if {name} gets no replacement: qctl node evict {name}"
     )
+}
+
+/// Returns the two choices for each group that an eviction has left a single node.
+fn narrowed_steps(findings: &Findings) -> Vec<String> {
+    let narrowed = findings.with_reason("narrowed").filter_map(|one| {
+        Some((
+            configured_name(&one.subject),
+            one.details.get("only")?.as_str()?,
+        ))
+    });
+    // The instances of a group share one setting.
+    let narrowed = BTreeSet::from_iter(narrowed);
+    let steps = narrowed.into_iter().take(GROUPS_MAX).flat_map(|(group, only)| {
+        [
+            format!("qctl group set {group} only={only},NODE   (undoes what the eviction did to its failover)"),
+            format!("qctl group set {group} only={only}   (confirms that it needs no failover)"),
+        ]
+    });
+    steps.collect()
 }
 
 /// Returns the commands that end a hold of the cluster, and start stopped resources again.
@@ -356,6 +396,17 @@ mod tests {
             steps[0].starts_with("repair a network link of a"),
             "{steps:?}"
         );
+    }
+
+    #[test]
+    fn node_that_is_cut_off_from_a_living_owner_advises_no_recovery() {
+        let mut reply = json!(status(None, &["?"], &[node("b", "offline", false)], &[]));
+        reply["conditions"] = json!([{ "kind": "no-owner", "subject_type": "cluster", "subject": "",
+            "status": "unknown", "severity": "degraded", "since": "", "text": "?",
+            "details": { "defender": "b" } }]);
+        let steps = steps_for(reply).join("\n");
+        assert!(steps.starts_with("run qctl status on b"), "{steps}");
+        assert!(!steps.contains("recover"), "{steps}");
     }
 
     #[test]

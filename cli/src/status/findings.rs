@@ -58,6 +58,12 @@ impl Findings {
         self.problems().find(|one| one.kind == kind.name())
     }
 
+    /// Returns the problems whose details have this `reason`.
+    pub(super) fn with_reason(&self, reason: &str) -> impl Iterator<Item = &Condition> {
+        self.problems()
+            .filter(move |one| one.details.get("reason").is_some_and(|its| its == reason))
+    }
+
     /// Returns the changes that are queued on the responding node.
     pub(super) fn queued(&self) -> impl Iterator<Item = &Condition> {
         let all = self.conditions.iter().flatten();

@@ -17,7 +17,11 @@ pub(super) fn steps_with_owner(status: &Status) -> impl Iterator<Item = String> 
         let disk = quoted(display_name(&one.disk));
         let if_gone = match DiskName::parse(&one.disk) {
             Some(hosted) if hosted.kind == HostKind::Witness => {
-                format!("qctl witness remove {}", hosted.host)
+                return Some(format!(
+                    "bring {disk} back. If it is running, check its TCP port and the MTU of the \
+                     path to it. If it is gone for good: qctl witness remove {}",
+                    hosted.host
+                ));
             }
             Some(hosted) => {
                 // An offline node has a step of its own.
@@ -86,6 +90,25 @@ pub(super) fn steps_without_owner(status: &Status) -> Vec<String> {
     } else if !is_hosted {
         steps.push("only if the disk is gone for good: qctl cluster recover --help".to_owned());
     }
+    steps
+}
+
+/// Returns the next steps for a cluster whose hosted disks have lost the log.
+pub(super) fn steps_for_lost_logs(status: &Status) -> Vec<String> {
+    let offline = status
+        .nodes
+        .iter()
+        .filter(|node| node.state == "offline" && node.name != status.seen_by);
+    let offline = Vec::from_iter(offline.map(|node| node.name.as_str()));
+    let mut steps = Vec::new();
+    if !offline.is_empty() {
+        steps.push(format!("start or reconnect {}", offline.join(" and ")));
+    }
+    // Without a set of disks, the nodes cannot agree on a recovery while they run.
+    if status.disks.is_none() {
+        steps.push("on every node: systemctl stop qctl".to_owned());
+    }
+    steps.push("qctl cluster recover   (prints the plan, which --yes carries out)".to_owned());
     steps
 }
 

@@ -1,8 +1,12 @@
 //! `qctl witness`: a third machine that hosts a small quorum disk and runs nothing else.
 
+pub(crate) mod leave;
+
 use crate::client::change::Change;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::node::admission::{admission_notice, founding_failure, read_token};
+use crate::node::admission::{
+    KeyChange, admission_notice, founding_failure, is_witness_elsewhere, read_token,
+};
 use crate::node::listen::{ListenArgs, format_addresses};
 use crate::status::quorum_disks::{INVITE_COMMAND, write_warning};
 use qctl_toolkit::common::Context;
@@ -17,6 +21,7 @@ use quorum::service::node::ServeError;
 use quorum::service::requests::{DeleteConfig, GetHostedDisks, HostedDisks};
 use quorum_arbiter::internal::memory;
 use quorum_arbiter::internal::process_name::own_program;
+use quorum_service::membership::founding::internal::present_key;
 use schemars::JsonSchema;
 use scsi::internal::files::{Readers, append_for};
 use serde::Serialize;
@@ -69,6 +74,8 @@ enum Verb {
         #[command(flatten)]
         host: Host,
     },
+    /// Make this machine stop being a witness, and delete its quorum disk
+    Leave(leave::Args),
     /// Serve this witness's quorum disk; systemd runs this
     Serve {
         #[command(flatten)]
@@ -98,6 +105,7 @@ impl Args {
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Verb::Join { listen, host } => join(context, &listen, &host),
+            Verb::Leave(args) => args.run(context),
             Verb::Serve { host } => serve(context, &host),
             Verb::Status { host } => {
                 let status = status(&host)?;
@@ -265,22 +273,36 @@ fn join(context: &mut Context, listen: &ListenArgs, host: &Host) -> Result<Exit,
     let token = read_token(context)?;
     context.output.progress("requesting to join the cluster");
     let notice = admission_notice(&token);
+    let config = witness::folders(&places).config;
+    let former_key = present_key(&config);
     let joined = witness::join(&places, &token, &name, &addresses, JOIN_TIMEOUT);
     drop(notice);
     context.output.progress("");
     let seat = joined.map_err(|why| {
         let mut failure = founding_failure(&why);
-        if matches!(why, FoundingError::NotAdmitted(_)) && failure.exit == Exit::Unsafe {
+        if let Some(seat) = former.as_ref().filter(|_| is_witness_elsewhere(&why)) {
+            failure.message = format!(
+                "this machine is still a witness of another cluster, named {}",
+                seat.cluster
+            );
+        } else if matches!(why, FoundingError::NotAdmitted(_)) && failure.exit == Exit::Unsafe {
             failure.next = format!("on a node: qctl witness list; {INVITE_COMMAND}");
         }
         failure
     })?;
-    let started = if runs { Ok(None) } else { start(host) };
+    let key = KeyChange::since(former_key.as_deref(), &config);
+    // A server ends when its key is replaced.
+    let started = if runs && key == KeyChange::Kept {
+        Ok(None)
+    } else {
+        start(host)
+    };
     let started = started.map_err(|why| not_started_error(&why.to_string()))?;
     let status = wait_for_nodes(context, host, &seat, started);
     context.output.progress("");
     context.output.report(&JoinReport {
-        changed: former.as_ref() != Some(&seat),
+        changed: former.as_ref() != Some(&seat) || key != KeyChange::Kept,
+        key,
         status: status?,
     })?;
     Ok(Exit::Done)
@@ -298,11 +320,17 @@ fn not_started_error(why: &str) -> Failure {
 /// Starts the service and, under systemd, enables it at boot.
 fn start(host: &Host) -> io::Result<Option<Child>> {
     if host.host_files.is_none() && Path::new("/run/systemd/system").is_dir() {
-        let mut enable = Command::new("systemctl");
-        enable.args(["enable", "--now", UNIT]).stdin(Stdio::null());
-        let status = enable.status()?;
-        let failed = || io::Error::other(format!("systemctl enable --now {UNIT}: {status}"));
-        return status.success().then_some(None).ok_or_else(failed);
+        // systemd may not have noticed yet that an earlier server has ended.
+        for verb in ["enable", "restart"] {
+            let mut systemctl = Command::new("systemctl");
+            let status = systemctl.args([verb, UNIT]).stdin(Stdio::null()).status()?;
+            if !status.success() {
+                return Err(io::Error::other(format!(
+                    "systemctl {verb} {UNIT}: {status}"
+                )));
+            }
+        }
+        return Ok(None);
     }
     let log = witness::folders(&host.places()).state.join("service.log");
     let log = append_for(Readers::Owner, &log)?;
@@ -370,6 +398,7 @@ const fn role(status: &WitnessStatus) -> &'static str {
 struct JoinReport {
     status: WitnessStatus,
     changed: bool,
+    key: KeyChange,
 }
 
 /// A machine that has become a witness.
@@ -385,6 +414,8 @@ pub(crate) struct JoinDocument<'a> {
     votes: bool,
     /// False if the machine had already joined as this witness.
     changed: bool,
+    /// What has happened to this machine's key.
+    key: KeyChange,
 }
 
 impl Report for JoinReport {
@@ -399,6 +430,7 @@ impl Report for JoinReport {
             disk: &self.status.disk,
             votes: self.status.votes,
             changed: self.changed,
+            key: self.key,
         };
         json!(document)
     }
@@ -410,7 +442,9 @@ impl Report for JoinReport {
         writeln!(
             page,
             "{HEALTHY_STYLE}{word:<9}{HEALTHY_STYLE:#} {name} is a witness of {cluster}; {role}"
-        )
+        )?;
+        let renewal = format!("run qctl witness remove {name} on a node, and join again");
+        self.key.write(page, &renewal)
     }
 }
 

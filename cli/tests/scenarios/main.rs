@@ -49,6 +49,7 @@ mod ordering;
 mod path_health;
 mod power_fencing;
 mod recovering;
+mod replacing;
 mod replicating;
 mod resources;
 mod rights;

@@ -70,10 +70,12 @@ pub mod wire;
 
 /// Items for this project's own crates, which may change in any release.
 pub mod internal {
+    pub use crate::change::eviction::narrowed_setting;
     pub use crate::compat::outputs;
     pub use crate::compat::reasons::{ADMISSION_REASON, is_admission};
     pub use crate::conditions::*;
     pub use crate::kinds::internal::TypeNeeds;
+    pub use crate::membership::peer_search::{FoundAddresses, PeerSearch};
     pub use crate::node::requester::{PartReply, ServicePart};
     pub use crate::node::requests::{ClientRequests, ServiceRequests};
     pub use crate::placement::gaps::unchecked_gaps;

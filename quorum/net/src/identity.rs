@@ -8,7 +8,7 @@
 //! only the public key. They ignore the certificate's name, issuer and dates.
 //!
 //! Invariants:
-//! * an existing key is never overwritten, even if it is invalid;
+//! * an existing key is replaced only after an admission, and never if it is invalid;
 //! * a key that other users may have read is refused.
 
 use crate::files;
@@ -27,7 +27,7 @@ use std::str::FromStr;
 crate::compat::aliases!(identity);
 
 /// The name of the key's file.
-const KEY_FILE_NAME: &str = "node.key";
+pub(crate) const KEY_FILE_NAME: &str = "node.key";
 
 /// Maximum size of the key file. A generated key takes about 250 bytes, but a user-supplied key of
 /// another type may be larger.

@@ -58,6 +58,8 @@ pub struct Token {
     pub(crate) addresses: Vec<SocketAddr>,
     pub(crate) fingerprint: Fingerprint,
     pub(crate) secret: Secret,
+    /// Whether the inviting node recognises a returning machine that presents a new key.
+    pub(crate) takes_new_key: bool,
 }
 
 /// Omits the secret.
@@ -100,6 +102,9 @@ struct Fields {
     fingerprint: [u8; 32],
     #[cbor(n(2), with = "minicbor::bytes")]
     secret: [u8; 16],
+    /// Absent up to version 0.1.5.
+    #[n(3)]
+    takes_new_key: Option<bool>,
 }
 
 impl Token {
@@ -122,6 +127,7 @@ impl fmt::Display for Token {
             addresses: self.addresses.iter().map(ToString::to_string).collect(),
             fingerprint: self.fingerprint.0,
             secret: self.secret.0,
+            takes_new_key: self.takes_new_key.then_some(true),
         });
         let length = u16::try_from(fields.len()).map_err(|_too_long| fmt::Error)?;
         let mut bytes = length.to_be_bytes().to_vec();
@@ -190,6 +196,7 @@ impl Token {
             addresses,
             fingerprint: Fingerprint(fields.fingerprint),
             secret: Secret(fields.secret),
+            takes_new_key: fields.takes_new_key == Some(true),
         })
     }
 }
@@ -236,6 +243,8 @@ pub struct Invitations(Arc<Mutex<BTreeMap<[u8; 32], Invitation>>>);
 struct Invitation {
     open_until: Instant,
     used_by: Option<Fingerprint>,
+    /// The key under which the cluster lists the joiner, if that is not `used_by`.
+    kept_key: Option<Fingerprint>,
     /// The node that the joiner replaces.
     replaces: Option<String>,
     is_for_witness: bool,
@@ -278,6 +287,7 @@ impl Invitations {
         let invitation = Invitation {
             open_until: now + open_for,
             used_by: None,
+            kept_key: None,
             replaces: None,
             is_for_witness: false,
         };
@@ -286,6 +296,7 @@ impl Invitations {
             addresses,
             fingerprint,
             secret,
+            takes_new_key: true,
         })
     }
 
@@ -364,12 +375,25 @@ impl Invitations {
 pub mod internal {
     use super::{Fingerprint, Instant, Invitations};
 
+    /// Notes that the machine which has presented `key` stays listed under `kept`.
+    pub fn note_kept_key(
+        invitations: &Invitations,
+        now: Instant,
+        key: Fingerprint,
+        kept: Fingerprint,
+    ) {
+        let mut known = invitations.lock_and_prune(now);
+        for one in known.values_mut().filter(|one| one.used_by == Some(key)) {
+            one.kept_key = Some(kept);
+        }
+    }
+
     /// Ends the invitations that `machine` has used, so that it cannot return with one of them.
     pub fn revoke_used(invitations: &Invitations, now: Instant, machine: Fingerprint) {
         let mut known = invitations.lock_and_prune(now);
         for one in known
             .values_mut()
-            .filter(|one| one.used_by == Some(machine))
+            .filter(|one| [one.used_by, one.kept_key].contains(&Some(machine)))
         {
             (one.open_until, one.replaces) = (one.open_until.min(now), None);
         }

@@ -9,6 +9,8 @@ pub mod files;
 pub mod hosted;
 pub mod identity;
 pub mod invite;
+pub mod invited_key;
+pub mod listen;
 pub mod random;
 pub mod runtime;
 pub mod seat;

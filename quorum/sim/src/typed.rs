@@ -174,6 +174,10 @@ pub fn verb(words: &Words) -> Result<Verb, String> {
     Ok(match (words.at(0)?, words.at(1)?) {
         ("cluster", "stop") => Verb::StopCluster,
         ("cluster", "start") => Verb::StartCluster,
+        ("cluster", "hold") if words.has("--for") => Verb::HoldClusterFor {
+            for_ms: u64::try_from(span(words.at(2)?)?.as_millis()).unwrap_or(u64::MAX),
+            at_ms: 0,
+        },
         ("cluster", "hold") => Verb::HoldCluster {
             until_ms: words.at(2)?.parse().map_err(|_| "until when?")?,
         },
@@ -202,6 +206,12 @@ pub fn verb(words: &Words) -> Result<Verb, String> {
             fingerprint: words.at(3)?.into(),
             addresses: Vec::new(),
             replaces: words.has("--replaces"),
+        },
+        ("node", "renew") => Verb::RenewKey {
+            node: name()?,
+            former: words.at(3)?.into(),
+            fingerprint: words.at(4)?.into(),
+            addresses: Vec::new(),
         },
         ("node", "at") => Verb::SetConfig {
             entries: vec![(format!("nodes/{}/addresses", name()?), words.at(3)?.into())],

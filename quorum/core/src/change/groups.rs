@@ -8,6 +8,9 @@ use super::{NewResource, Setting, code};
 use crate::views::{Group, ReferenceTarget, fields_of, key};
 use std::collections::BTreeSet;
 
+/// The measurement that an operator can reset like a setting.
+const LONGEST_START: &str = "longest_start";
+
 impl Validator<'_> {
     pub(super) fn create_group(
         &self,
@@ -50,9 +53,27 @@ impl Validator<'_> {
     }
 
     pub(super) fn set_group(&self, name: &str, settings: &[Setting]) -> Validated {
-        self.group(name)?;
+        let group = self.group(name)?;
         let mut edit = self.edit();
-        apply_settings(&mut edit, &["groups", name], fields_of("groups"), settings)?;
+        let is_learnt = |one: &Setting| one.name == LONGEST_START;
+        let (learnt, settings): (Vec<_>, Vec<_>) = settings.iter().cloned().partition(is_learnt);
+        if learnt.iter().any(|one| !one.value.is_empty()) {
+            let text = format!(
+                "the cluster measures {LONGEST_START}. To reset it: qctl group set {name} \
+                 {LONGEST_START}=. To set a limit: qctl resource set {name}.RESOURCE start_s=SECONDS"
+            );
+            return Err(refuse(code::USAGE, text));
+        }
+        if !learnt.is_empty() {
+            for one in self.views().instances_of(name).chain([group]) {
+                edit.delete(group_key(one, LONGEST_START));
+            }
+        }
+        apply_settings(&mut edit, &["groups", name], fields_of("groups"), &settings)?;
+        // Setting the present value confirms what an eviction has left.
+        if settings.iter().any(|setting| setting.name == "only") {
+            edit.delete(key(&["groups", name, "narrowed"]));
+        }
         Ok(edit.into_effects())
     }
 

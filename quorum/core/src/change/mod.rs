@@ -21,6 +21,7 @@ mod dependencies;
 mod disk;
 mod disk_set;
 mod displacement;
+pub(crate) mod eviction;
 mod external_work;
 mod fencing_waits;
 mod followed;
@@ -29,6 +30,7 @@ mod group_rename;
 mod groups;
 mod guests;
 mod history;
+mod hold;
 mod instance_settings;
 mod instances;
 mod level;
@@ -285,6 +287,7 @@ impl Change {
         }
         effects.extend(validator.validate_copy_records(&effects, after.views())?);
         effects.extend(validator.mark_new_guests(&effects));
+        effects.extend(validator.unmark_narrowed(&self.verb, &effects));
         effects.extend(validator.mark_new_disk_users(&self.verb, &scope.groups, after.views()));
         validator.apply_order(&mut effects, after.views());
         if !matches!(

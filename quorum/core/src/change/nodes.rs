@@ -5,11 +5,10 @@ use super::validator::{
     Validated, Validator, apply_settings, check_new_name, format_name_list, refuse,
 };
 use super::{Setting, code};
-use crate::database::{Key, Value};
 use crate::ids::NodeNumber;
 use crate::level::Level;
 use crate::placement::{Obstacle, can_own, may_run};
-use crate::views::{Edit, Group, ReferenceTarget, Subset, fields_of, key};
+use crate::views::{Edit, Group, Subset, fields_of, key};
 
 impl Validator<'_> {
     pub(super) fn create_cluster(
@@ -83,15 +82,55 @@ impl Validator<'_> {
         edit.into_effects()
     }
 
-    /// Puts all groups on a maintenance hold until `until_ms`. `None` ends the hold.
-    pub(super) fn hold_cluster(&self, until_ms: Option<u64>) -> Vec<crate::database::Effect> {
-        let mut edit = self.edit();
-        let held = key(&["cluster", "held_until_ms"]);
-        match until_ms {
-            Some(until) => edit.set(held, i64::try_from(until).unwrap_or(i64::MAX)),
-            None => edit.delete(held),
+    fn check_key_is_unique(&self, name: &str, fingerprint: &str) -> Validated<()> {
+        let mut others = self.views().nodes.values().filter(|node| node.name != name);
+        let Some(duplicate) = others.find(|node| node.fingerprint.as_deref() == Some(fingerprint))
+        else {
+            return Ok(());
+        };
+        let text = format!(
+            "this machine has the same key as node {} and may be a clone of it. Give this machine \
+             its own key, or name it {}",
+            duplicate.name, duplicate.name
+        );
+        Err(refuse(code::REFUSED, text))
+    }
+
+    /// Refuses a new machine or key for a node whose groups may still run with the old one.
+    fn check_has_stopped(&self, name: &str) -> Validated<()> {
+        if self.seen.is_certainly_stopped(name) {
+            return Ok(());
         }
-        edit.into_effects()
+        let text =
+            format!("the old {name} is online, or was a moment ago. Switch it off, and try again");
+        Err(refuse(code::REFUSED, text))
+    }
+
+    pub(super) fn renew_key(
+        &self,
+        name: &str,
+        former: &str,
+        fingerprint: &str,
+        addresses: &[String],
+    ) -> Validated {
+        let views = self.views();
+        views
+            .cluster
+            .require_level(Level::SIX, "a new key for a node")?;
+        let old = views.nodes.get(name);
+        let Some(old) = old.filter(|old| old.fingerprint.as_deref() == Some(former)) else {
+            return self.admit_node(name, fingerprint, addresses, false);
+        };
+        self.check_key_is_unique(name, fingerprint)?;
+        let has_left =
+            old.leaving && name != self.seen.owner && self.groups_on(name).next().is_none();
+        if !has_left {
+            self.check_has_stopped(name)?;
+        }
+        let mut edit = self.edit();
+        edit.delete(key(&["nodes", name, "leaving"]));
+        self.write_node(&mut edit, name, old.number, fingerprint, addresses)?;
+        Ok(edit.into_effects())
     }
 
     pub(super) fn admit_node(
@@ -102,18 +141,8 @@ impl Validator<'_> {
         replaces: bool,
     ) -> Validated {
         check_new_name("node", name)?;
+        self.check_key_is_unique(name, fingerprint)?;
         let nodes = self.views().nodes.values();
-        let duplicate = nodes
-            .clone()
-            .find(|node| node.name != name && node.fingerprint.as_deref() == Some(fingerprint));
-        if let Some(duplicate) = duplicate {
-            let text = format!(
-                "this machine has the same key as node {} and may be a clone of it. Give this machine \
-                 its own key, or name it {}",
-                duplicate.name, duplicate.name
-            );
-            return Err(refuse(code::REFUSED, text));
-        }
         let mut edit = self.edit();
         let Some(old) = self.views().nodes.get(name) else {
             let taken: Vec<NodeNumber> = nodes.map(|node| node.number).collect();
@@ -139,12 +168,7 @@ impl Validator<'_> {
                 );
                 return Err(refuse(code::REFUSED, text));
             }
-            if !self.seen.is_certainly_stopped(name) {
-                let text = format!(
-                    "the old {name} is online, or was a moment ago. Switch it off, and try again"
-                );
-                return Err(refuse(code::REFUSED, text));
-            }
+            self.check_has_stopped(name)?;
             self.check_fenced(name)?;
             super::power::distrust_inherited_devices(&mut edit, old);
             self.forget_copies_on(&mut edit, name);
@@ -275,69 +299,6 @@ impl Validator<'_> {
             );
         }
         Ok(edit.into_effects())
-    }
-
-    pub(super) fn evict(&self, name: &str, yes: bool) -> Validated {
-        let Some(node) = self.views().nodes.get(name) else {
-            let known = self
-                .database
-                .below(&format!("nodes/{name}"))
-                .next()
-                .is_some();
-            let broken = known.then(|| self.missing_object_refusal("node", "nodes", name));
-            return broken.map_or(Ok(Vec::new()), Err);
-        };
-        if node.evicted {
-            return Ok(Vec::new());
-        }
-        if name == self.seen.owner {
-            let text = format!(
-                "{name} owns the quorum disk. Run qctl node leave {name} first, then evict it from another node"
-            );
-            return Err(refuse(code::REFUSED, text));
-        }
-        if !yes {
-            let movable = self
-                .groups_on(name)
-                .filter(|one| one.bound_node().is_none());
-            let assigned = format_name_list(movable.map(|group| &group.name));
-            let copies = self.last_copies_on(name) + &self.write_quorum_warning(name);
-            let power = self.power_off_warning(name);
-            let text = format!(
-                "{name} would need a new invitation to rejoin. Groups that would start elsewhere: \
-                 {assigned}. {copies}{power}To confirm, add --yes"
-            );
-            return Err(refuse(code::REFUSED, text));
-        }
-        let mut edit = self.edit();
-        edit.delete(key(&["nodes", name, "fingerprint"]));
-        edit.set(key(&["nodes", name, "evicted"]), true);
-        self.forget_copies_on(&mut edit, name);
-        let views = self.views();
-        let naming = ReferenceTarget::Node(name.to_owned());
-        let naming = views.index.referrers(&naming);
-        let naming = naming.filter_map(|group| views.configured_group(group));
-        for group in naming.filter(|group| group.parent().is_none()) {
-            if group.only == [name] {
-                let group = &group.name;
-                let text = format!(
-                    "{group} can run only on {name}. First run: qctl group set {group} only=OTHERS"
-                );
-                return Err(refuse(code::REFUSED, text));
-            }
-            self.remove_from_node_list(&mut edit, group_key(group, "only"), name);
-            self.remove_from_node_list(&mut edit, group_key(group, "prefer"), name);
-        }
-        for kind in self.views().types.values() {
-            self.remove_from_node_list(&mut edit, key(&["types", &kind.name, "only"]), name);
-        }
-        Ok(edit.into_effects())
-    }
-
-    /// Removes `name` from the stored list, which unlike its view still contains the labels.
-    fn remove_from_node_list(&self, edit: &mut Edit<'_>, key: Key, name: &str) {
-        let stored = self.database.get(key.as_str()).and_then(Value::list);
-        self.remove_from_list(edit, key, stored.unwrap_or_default(), name);
     }
 
     pub(super) fn clear_node(&self, name: &str) -> Validated {

@@ -53,8 +53,12 @@ impl<'a> Validator<'a> {
             } => self.request_disk_set(disks, spares, present),
             Verb::KeepDisk => Ok(self.cancel_disk_move()),
             Verb::MoveToDisk { wwid, since } => self.move_to_disk(wwid, *since),
-            Verb::HoldCluster { until_ms } => Ok(self.hold_cluster(Some(*until_ms))),
-            Verb::UnholdCluster => Ok(self.hold_cluster(None)),
+            Verb::HoldCluster { until_ms } => Ok(self.hold_cluster_until(*until_ms)),
+            Verb::HoldClusterFor { for_ms, at_ms } => self.hold_cluster_for(*for_ms, *at_ms),
+            Verb::UnholdCluster => Ok(self.unhold_cluster()),
+            Verb::RecordLossCause { node, at_ms, cause } => {
+                self.record_loss_cause(node, *at_ms, cause)
+            }
             Verb::RaiseLevel { level } => self.raise_level(*level),
             Verb::AdmitNode {
                 node,
@@ -62,6 +66,12 @@ impl<'a> Validator<'a> {
                 addresses,
                 replaces,
             } => self.admit_node(node, fingerprint, addresses, *replaces),
+            Verb::RenewKey {
+                node,
+                former,
+                fingerprint,
+                addresses,
+            } => self.renew_key(node, former, fingerprint, addresses),
             Verb::PauseNode { node, keep } => self.pause(node, *keep),
             Verb::ResumeNode { node, failback } => self.resume(node, *failback),
             Verb::LeaveNode { node } => self.leave_cluster(node),

@@ -93,6 +93,30 @@ pub enum Verb {
         #[n(0)]
         until_ms: u64,
     },
+    /// Like [`Self::HoldCluster`], but no wall clock decides when the hold ends. Needs level 6.
+    #[n(380)]
+    HoldClusterFor {
+        /// The duration in milliseconds.
+        #[n(0)]
+        for_ms: u64,
+        /// The current time in milliseconds since 1970, for display. The owner inserts its own.
+        #[n(1)]
+        at_ms: u64,
+    },
+    /// Records what a node had noticed when the cluster lost it. Only that node requests this.
+    #[doc(hidden)]
+    #[n(381)]
+    RecordLossCause {
+        /// The node.
+        #[n(0)]
+        node: String,
+        /// The time of the loss in the node's record, in milliseconds since 1970.
+        #[n(1)]
+        at_ms: u64,
+        /// The name of the cause.
+        #[n(2)]
+        cause: String,
+    },
     /// Ends the cluster-wide hold.
     #[n(9)]
     UnholdCluster,
@@ -119,6 +143,23 @@ pub enum Verb {
         /// Whether the machine replaces a permanently lost node of the same name.
         #[n(3)]
         replaces: bool,
+    },
+    /// Admits a node again with a new key. Unlike a replacement, the machine keeps its copies of
+    /// data and its devices.
+    #[n(391)]
+    RenewKey {
+        /// The node's name.
+        #[n(0)]
+        node: String,
+        /// The fingerprint of the key that the machine has had so far.
+        #[n(1)]
+        former: String,
+        /// The fingerprint of the new key.
+        #[n(2)]
+        fingerprint: String,
+        /// The node's addresses.
+        #[n(3)]
+        addresses: Vec<String>,
     },
     /// Pauses a node, so that it accepts no groups until it is resumed.
     #[n(11)]

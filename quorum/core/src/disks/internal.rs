@@ -31,6 +31,12 @@ pub fn log_faults(
     manager.log_faults(node, now)
 }
 
+/// Returns whether `node` has found so many logs empty that no node can become the owner.
+#[must_use]
+pub fn has_lost_logs(manager: &DiskManager, node: &Node) -> bool {
+    manager.has_lost_logs(node)
+}
+
 /// Returns when [`verify`] is due, counted from the claim.
 pub const fn verification_due<S: Storage>(log: &TermLog<S>) -> Duration {
     log.verification_due()
@@ -121,9 +127,17 @@ impl WriteFailure {
             Stage::GroupHeld => "cannot give way, because a group on the disk is on hold",
             Stage::LevelTooLow => "cannot give way, because the cluster is below level 4",
         };
+        let (verb, note) = if self.stage == Stage::GaveWay {
+            (
+                "could not",
+                " Only an owner can test its writes, so this report outlasts a repair.",
+            )
+        } else {
+            ("cannot", "")
+        };
         format!(
-            "{name} cannot write the log on the quorum {disks} ({}) and {action}. Check that the \
-             storage is fast enough, is writable and has free space, and the MTU of the path",
+            "{name} {verb} write the log on the quorum {disks} ({}) and {action}.{note} Check that \
+             the storage is fast enough, is writable and has free space, and the MTU of the path",
             self.why
         )
     }

@@ -114,6 +114,9 @@ pub(super) const TEXT_BYTES_MAX: usize = 4096;
 /// One day in seconds, the upper limit of a resource's timeouts and intervals.
 const SECONDS_PER_DAY: i64 = 86_400;
 
+/// The duration of the longest hold, in milliseconds.
+const HOLD_MAX_MS: i64 = super::Cluster::HOLD_MAX.as_secs().cast_signed() * 1000;
+
 /// Maximum length of a host's name for a disk, in bytes.
 const DISK_NAME_MAX: usize = 1024;
 /// A memory size in MiB, up to a pebibyte.
@@ -152,6 +155,8 @@ pub(super) const CLUSTER_FIELDS: &[Field] = &[
     setting_field("retry", Form::Flag),
     cluster_set_field("stopped", Form::Flag),
     cluster_set_field("held_until_ms", Form::Number(0, i64::MAX)),
+    cluster_set_field("held_since", Form::Position),
+    cluster_set_field("held_for_ms", Form::Number(0, HOLD_MAX_MS)),
     cluster_set_field("disk_to", Form::Name),
     cluster_set_field("disk_to_since", Form::Position),
     // Written by earlier versions.
@@ -192,6 +197,7 @@ pub(super) const NODE_FIELDS: &[Field] = &[
     cluster_set_field("absent", Form::Position),
     cluster_set_field("absent_s", Form::Number(1, PROMISE_MAX_S)),
     cluster_set_field("losses", Form::Moments),
+    cluster_set_field("loss_causes", Form::Texts),
     cluster_set_field("hiccups", Form::Texts),
     command_set_field("power", Form::PowerMethods),
     setting_field("power_then", Form::Word(&["on", "off"])),
@@ -308,6 +314,7 @@ pub(super) const GROUP_FIELDS: &[Field] = &[
     setting_field("proof", Form::Word(FencingMethod::SETTING_VALUES)),
     setting_field("unfenced_storage", Form::Storage),
     setting_field("lost_disk_s", Form::Number(1, SECONDS_PER_DAY)),
+    cluster_set_field("narrowed", Form::Flag),
     cluster_set_field("strict_disks", Form::Flag),
     cluster_set_field("disk_fault", Form::Text(TEXT_BYTES_MAX)),
     cluster_set_field("disk_fault_in", Form::Position),

@@ -29,6 +29,8 @@ pub struct Group {
     pub prefer: Vec<String>,
     /// The nodes that may run the group; empty means all.
     pub only: Vec<String>,
+    /// The stored text of `only`, if an eviction has left it a single node.
+    pub(crate) narrowed: Option<Box<str>>,
     /// Set if [`Views`](super::Views) has replaced labels in the group's lists of nodes.
     pub(crate) label_use: Option<super::labels::LabelUse>,
     /// The key of the label over whose values the group's instances and `apart` groups are spread.
@@ -214,11 +216,13 @@ impl Group {
         if size.memory == 0 {
             size.memory = guest::memory_of(resources.values());
         }
+        let only = read.list("only")?;
         let group = Self {
             name: name.to_owned(),
             wanted: read.flag("wanted")?,
             prefer: read.list("prefer")?,
-            only: read.list("only")?,
+            narrowed: read.flag("narrowed")?.then(|| only.join(",").into()),
+            only,
             label_use: None,
             spread: read.text("spread")?,
             reaches: read.list("reaches")?,

@@ -4,13 +4,14 @@
 use super::client::{Caller, failure_reason};
 use super::link::Link;
 use super::lock;
-use super::name::DiskName;
+use super::name::{DiskName, HostKind};
 use super::roster::Roster;
 use super::wire::Request;
 use crate::identity::Fingerprint;
 use crate::version::Build;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::net::{SocketAddr, TcpStream};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -32,6 +33,9 @@ const PADDED_BYTES: usize = 10_000;
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The number of consecutive failed connections after which a witness's address is unreachable.
+const ADDRESS_FAILURES_MAX: u32 = 2;
+
 /// One node's probes of hosted disks. Dropping this value stops the probe threads.
 pub struct Probes {
     caller: Arc<Caller>,
@@ -48,6 +52,8 @@ struct Probe {
     build: Option<Build>,
     /// Whether the host's last reply announced a clean shutdown.
     is_stopping: bool,
+    /// The consecutive failed connections to each address of a witness that has several.
+    address_failures: BTreeMap<SocketAddr, u32>,
 }
 
 /// A host's reply to a probe. Older nodes read only the build.
@@ -97,12 +103,13 @@ impl Probes {
                 build,
                 is_relaxed: false,
                 is_stopping: false,
+                address_failures: BTreeMap::new(),
             }));
             let (wake, woken) = sync_channel(1);
             let (caller, shared) = (Arc::clone(&self.caller), Arc::clone(&probe));
             let thread = std::thread::Builder::new().name("qctl-probe".into());
             if thread
-                .spawn(move || run(&caller, name, &shared, &woken))
+                .spawn(move || run(&caller, &name, &shared, &woken))
                 .is_ok()
             {
                 self.running.insert(key, (wake, probe));
@@ -111,6 +118,13 @@ impl Probes {
             }
         }
         is_complete
+    }
+
+    /// Sends a roster once, and blocks until the host has replied or the time is over.
+    pub fn send_roster(&self, name: DiskName, roster: &Roster) {
+        let request = Request::Roster(serde_json::to_vec(roster).unwrap_or_default());
+        let mut link = Link::new(Arc::clone(&self.caller), name);
+        let _best_effort = link.send_request(&request, Instant::now() + REPLY_TIMEOUT);
     }
 
     /// Slows all probes down, or returns them to their normal rate at once.
@@ -146,6 +160,18 @@ impl Probes {
         probe.is_some_and(|(_, probe)| matches!(lock(probe).result, Some(Ok(()))))
     }
 
+    /// Returns whether each address works, for a witness that responds and has several.
+    pub fn addresses(&self, host: Fingerprint) -> Vec<(SocketAddr, bool)> {
+        let Some((_, probe)) = self.running.get(&host).filter(|_| self.responds(host)) else {
+            return Vec::new();
+        };
+        let probe = lock(probe);
+        let failures = probe.address_failures.iter();
+        // After fewer failures, the address is in doubt.
+        let decided = failures.filter(|(_, count)| !(1..ADDRESS_FAILURES_MAX).contains(*count));
+        decided.map(|(at, count)| (*at, *count == 0)).collect()
+    }
+
     /// Returns why this host's disk does not respond, if it has been failing for at least `lasted`.
     pub fn failure(&self, host: Fingerprint, lasted: Duration) -> Option<String> {
         let result = lock(&self.running.get(&host)?.1).result.clone()?;
@@ -154,9 +180,20 @@ impl Probes {
     }
 }
 
-fn run(caller: &Arc<Caller>, name: DiskName, probe: &Mutex<Probe>, woken: &Receiver<()>) {
-    let mut link = Link::new(Arc::clone(caller), name);
+fn run(caller: &Arc<Caller>, name: &DiskName, probe: &Mutex<Probe>, woken: &Receiver<()>) {
+    let mut link = Link::new(Arc::clone(caller), name.clone());
+    let mut spare_checks = 0;
     for round in 0u64.. {
+        // Heartbeats check the networks between nodes.
+        if name.kind == HostKind::Witness
+            && round.is_multiple_of(THOROUGH_PROBE_PERIOD)
+            && let Some(in_use) = link.address()
+        {
+            spare_checks += 1;
+            if check_spare_address(&caller.addresses(name), in_use, spare_checks, probe) {
+                caller.wake_observer();
+            }
+        }
         let mut roster = serde_json::to_vec(&lock(probe).roster).unwrap_or_default();
         let has_answered = matches!(lock(probe).result, Some(Ok(())));
         if !has_answered || round.is_multiple_of(THOROUGH_PROBE_PERIOD) {
@@ -195,4 +232,31 @@ fn run(caller: &Arc<Caller>, name: DiskName, probe: &Mutex<Probe>, woken: &Recei
             return;
         }
     }
+}
+
+/// Connects to one of the addresses that are not in use, chosen by `turn`. Returns whether the
+/// findings have changed.
+fn check_spare_address(
+    addresses: &[SocketAddr],
+    in_use: SocketAddr,
+    turn: usize,
+    probe: &Mutex<Probe>,
+) -> bool {
+    let mut spares = Vec::from_iter(addresses.iter().copied().filter(|one| *one != in_use));
+    spares.sort();
+    let spare = turn.checked_rem(spares.len()).map(|index| spares[index]);
+    let result = spare.map(|at| (at, TcpStream::connect_timeout(&at, REPLY_TIMEOUT).is_ok()));
+    let failures = &mut lock(probe).address_failures;
+    let before = failures.clone();
+    failures.retain(|one, _| spares.contains(one));
+    if let Some((spare, works)) = result {
+        failures.insert(in_use, 0);
+        let count = failures.entry(spare).or_default();
+        *count = if works {
+            0
+        } else {
+            ADDRESS_FAILURES_MAX.min(*count + 1)
+        };
+    }
+    *failures != before
 }

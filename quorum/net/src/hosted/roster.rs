@@ -20,6 +20,9 @@ pub struct Roster {
     /// Whether a shared disk votes, so that the owner gives no hosted disk a vote by itself.
     #[serde(default)]
     pub on_shared_disks: bool,
+    /// Whether the cluster has been destroyed, so that a witness can delete its files.
+    #[serde(default)]
+    pub is_destroyed: bool,
 }
 
 /// A node.
@@ -40,6 +43,7 @@ impl Roster {
             votes: false,
             is_only_disk: false,
             on_shared_disks: false,
+            is_destroyed: false,
         }
     }
 

@@ -13,7 +13,7 @@ use quorum_arbiter::host::now;
 use quorum_core::change::code;
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
-use quorum_core::node::internal::has_applied_eviction;
+use quorum_core::node::internal::{Reporting, has_applied_eviction};
 
 impl Context {
     /// Returns whether the log or the other nodes say that this machine is no longer a node.
@@ -21,11 +21,18 @@ impl Context {
         self.is_unlisted() || self.refused_by.any_confirmed() && self.is_seeking()
     }
 
-    fn is_seeking(&self) -> bool {
+    pub(crate) fn is_seeking(&self) -> bool {
         self.node.role(now()) == Role::Seeking
     }
 
-    fn is_unlisted(&self) -> bool {
+    /// Returns whether a group is running, frozen or stopping on this machine.
+    pub(crate) fn runs_groups(&self) -> bool {
+        let own = self.node.reports().get(&self.me);
+        own.is_some_and(|own| own.any_running_group().is_some())
+    }
+
+    /// Returns whether this machine's replica says that it is no longer a node.
+    pub(crate) fn is_unlisted(&self) -> bool {
         let views = self.node.views();
         has_applied_eviction(&self.node)
             || self.is_seeking() && !views.nodes.is_empty() && !views.has_node(self.me)

@@ -6,10 +6,11 @@ use crate::base::{Context, event_text};
 use crate::disks::Disks;
 use quorum_arbiter::host::now;
 use quorum_core::arbitration::{Event, KeyParts, NodeNumber};
-use quorum_core::disks::internal::{LogFault, log_faults};
+use quorum_core::disks::internal::{LogFault, has_lost_logs, log_faults};
 use quorum_core::disks::manager::Report;
 use quorum_core::internal::outputs::DiskReport;
 use quorum_core::views::DiskPlace;
+use quorum_net::hosted::DiskName;
 
 /// What has already been reported, so that retries do not report it again.
 #[derive(Debug, Default)]
@@ -30,7 +31,14 @@ impl Disks {
     pub(crate) fn conditions(&self, cx: &Context) -> Vec<Condition> {
         let of_disk = |details: DiskDetails| details.about(&cx.seat.disk);
         let contradiction = cx.node.contradiction();
+        // An empty shared disk may only mean that the cluster has moved on without this node.
+        let is_hosted = DiskName::parse(&cx.seat.disk).is_some();
+        let needs_recovery = is_hosted
+            && cx.is_seeking()
+            && !self.custody.has_given_up_disks()
+            && has_lost_logs(&self.custody, &cx.node);
         let all = [
+            needs_recovery.then(|| of_disk(DiskDetails::LogsLost)),
             self.outage.condition(),
             self.reports.unseen.clone(),
             self.custody

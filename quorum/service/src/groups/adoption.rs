@@ -47,6 +47,8 @@ pub(crate) struct Adoption {
     /// The worker thread and its channel, or `None` on a host without systemd.
     orders: Option<(Sender<GroupsSnapshot>, JoinHandle<()>)>,
     adopted: Results<String>,
+    /// Whether this machine is out of the cluster, and so controls no service.
+    is_released: bool,
 }
 
 impl Adoption {
@@ -67,6 +69,7 @@ impl Adoption {
             known: GroupsSnapshot::default(),
             orders,
             adopted,
+            is_released: false,
         })
     }
 
@@ -86,9 +89,25 @@ impl Adoption {
             return;
         }
         self.known = (views.groups.clone(), own_name.to_owned());
+        self.send_groups();
+    }
+
+    /// Releases all services, or adopts them again.
+    pub(super) fn set_released(&mut self, is_released: bool) {
+        if std::mem::replace(&mut self.is_released, is_released) != is_released {
+            self.send_groups();
+        }
+    }
+
+    fn send_groups(&self) {
+        let groups = if self.is_released {
+            GroupsSnapshot::default()
+        } else {
+            self.known.clone()
+        };
         if let Some((orders, _)) = &self.orders {
             // Sending fails only if the thread has exited, and then the service is gone too.
-            let _ended = orders.send(self.known.clone());
+            let _ended = orders.send(groups);
         }
     }
 

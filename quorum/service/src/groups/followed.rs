@@ -11,6 +11,7 @@
 //! merged.
 
 mod attributes;
+mod baselines;
 mod labels;
 mod packed;
 mod restoring;
@@ -26,6 +27,7 @@ use crate::base::conditions::reported::followed::Fault;
 use crate::base::node_faults::{NodeFault, Reporter};
 use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, EventSender, clock, event_text};
+use baselines::Baselines;
 use quorum_core::internal::Timed;
 use quorum_core::internal::{ServicePart, ServiceRequests};
 use quorum_core::node::Answer;
@@ -35,7 +37,6 @@ use quorum_core::resource::internal::followed::{
 };
 use quorum_core::resource::internal::{StepAnswer, StepId, Stepping};
 use quorum_core::resource::{News, State, Unit};
-use scsi::internal::files::create_dirs;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io;
@@ -46,8 +47,7 @@ use worker::{Job, Worker};
 /// Carries out the [`Tracker`]'s actions.
 pub(crate) struct Follower {
     inbox: EventSender<FilesEvent>,
-    /// The directory of the baselines.
-    dir: PathBuf,
+    baselines: Baselines,
     tracker: Tracker,
     has_current_views: bool,
     /// A thread for each group and resource, so that a hung file system blocks no other files.
@@ -62,10 +62,9 @@ pub(crate) struct Follower {
 
 impl Follower {
     pub(crate) fn new(dir: PathBuf, inbox: EventSender<FilesEvent>) -> io::Result<Self> {
-        create_dirs(&dir)?;
         Ok(Self {
             inbox,
-            dir,
+            baselines: Baselines::open(dir)?,
             tracker: Tracker::default(),
             has_current_views: false,
             workers: BTreeMap::new(),
@@ -86,6 +85,7 @@ impl Follower {
             self.tracker.set_views(cx.node.views(), &cx.name_of(cx.me));
             self.workers
                 .retain(|(group, name), worker| worker.paths == paths_of(cx, group, name));
+            self.baselines.prune(cx.node.views());
         }
         let mut has_changed = poll_files(&mut cx.node, clock(), &mut self.tracker);
         while let Some((unit, action)) = self.tracker.poll_output() {
@@ -125,7 +125,7 @@ impl Follower {
         let worker = match self.workers.entry((group.clone(), name.clone())) {
             Entry::Occupied(known) if known.get().paths == paths => known.into_mut(),
             entry @ (Entry::Occupied(_) | Entry::Vacant(_)) => {
-                let baseline = self.dir.join(format!("{group}.{name}"));
+                let baseline = self.baselines.path(group, name);
                 let worker = Worker::start(self.inbox.clone(), paths, baseline)
                     .map_err(|why| format!("cannot start a thread for its files: {why}"))?;
                 entry.insert_entry(worker).into_mut()

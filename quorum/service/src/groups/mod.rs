@@ -3,6 +3,7 @@
 pub(crate) mod adoption;
 pub(crate) mod copies;
 pub(crate) mod data_disks;
+pub(crate) mod departure;
 pub(crate) mod experimental;
 pub(crate) mod failures;
 pub(crate) mod fitness;
@@ -52,6 +53,7 @@ pub(crate) struct Resources {
     /// Controls the systemd services that are resources. `None` if this node does not use the
     /// host's standard directories, in which case it must not touch the host's systemd.
     pub(crate) adoption: Option<Adoption>,
+    pub(crate) departure: Scheduled<departure::Departure>,
     pub(crate) strays: Scheduled<strays::Strays>,
     /// When each pending start or stop was requested, by group name and resource name.
     pub(crate) pending_since: BTreeMap<(String, String), Instant>,

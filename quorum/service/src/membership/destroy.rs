@@ -25,12 +25,19 @@ pub(crate) struct DestroyDriver {
     reply_to: Option<ReplyTo>,
     /// On the coordinator: the response, which is deferred until the other nodes have exited.
     response: Option<(Ask, Result<Destruction, Problem>)>,
+    /// On the coordinator: whether every node has confirmed its end.
+    has_ended_all: bool,
 }
 
 impl DestroyDriver {
     /// Returns whether this node is leaving a destroyed cluster.
     pub(crate) const fn is_ending(&self) -> bool {
         self.machine.is_ending()
+    }
+
+    /// Returns whether this node has coordinated a destruction after which no node needs a disk.
+    pub(crate) const fn has_ended_all(&self) -> bool {
+        self.has_ended_all
     }
 
     pub(crate) fn on_request(
@@ -130,6 +137,7 @@ impl Part for DestroyDriver {
             queries.reply_now(cx, reply_to, &is_clean);
         }
         if let Some((ask, result)) = self.response.take_if(|_| due.respond) {
+            self.has_ended_all = result.is_ok();
             match result {
                 Ok(destruction) => ask.reply.answer(destruction),
                 Err(problem) => ask.reply.fail(problem),

@@ -35,6 +35,16 @@ pub struct RejoinRequest {
     pub belongs_to: Option<String>,
 }
 
+/// A request to join, with the fingerprints of the sender's other keys. Earlier versions send and
+/// read none. They only prevent accidents, because an invited machine gets all rights anyway.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct WithFormerKeys<T> {
+    #[serde(flatten)]
+    pub(crate) request: T,
+    #[serde(default)]
+    pub(crate) former_keys: Vec<String>,
+}
+
 /// The prefix of the error message for a machine that belongs to another cluster.
 pub const OTHER_CLUSTER: &str = "this machine belongs to another cluster";
 
@@ -69,6 +79,9 @@ pub(crate) struct Welcome {
     pub(crate) admission: Admission,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) profile_note: Option<StoredNote>,
+    /// The fingerprint under which the cluster lists the joiner.
+    #[serde(default)]
+    pub(crate) key: Option<String>,
 }
 
 /// Creates an invitation. The other nodes need not know about it.
@@ -126,6 +139,7 @@ pub(crate) fn admission(cx: &Context, name: &str) -> Option<Welcome> {
     let note = cx.node.profile_note_for_joiner();
     Some(Welcome {
         admission,
+        key: views.nodes.get(name)?.fingerprint.clone(),
         profile_note: note.map(|note| StoredNote::new(&cx.seat, note)),
     })
 }

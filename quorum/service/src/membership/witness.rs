@@ -3,6 +3,8 @@
 //! A witness has no replica of the database. It stores its own key, a [`WitnessSeat`] and the
 //! newest list of nodes that it has received. These are in `witness` subdirectories of the usual
 //! directories, so the machine can also be a node of another cluster.
+//!
+//! A witness is released by deleting these files. Its server ends at the next status request.
 
 use crate::base::ServeError;
 use crate::disks::hosting::witnesses::{WitnessAdmission, WitnessRequest};
@@ -18,6 +20,8 @@ use quorum_net::hosted::unit::{HostedUnit, Label};
 use quorum_net::hosted::{DiskName, HostKind, lock};
 use quorum_net::identity::{Fingerprint, Identity};
 use quorum_net::invite::Token;
+use quorum_net::invited_key::{self, InvitedKey};
+use quorum_net::listen::is_missing;
 use quorum_net::seat::Seat;
 use quorum_net::version::WithBuild;
 use schemars::JsonSchema;
@@ -30,7 +34,7 @@ use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -93,8 +97,9 @@ fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
     files::replace(path, 0o644, &serde_json::to_vec_pretty(value)?)
 }
 
-/// Makes this machine a witness of the cluster that issued the token. An existing witness of that
-/// cluster may join again, for example with different addresses. Its server must then be restarted.
+/// Makes this machine a witness of the cluster that issued the token, with a new key. A witness that
+/// the cluster still lists may join again, for example with different addresses, and keeps its key.
+/// Its server must then be restarted. The server of any other witness ends.
 ///
 /// # Errors
 /// When the cluster does not admit it within the time, or its files cannot be written.
@@ -111,7 +116,7 @@ pub fn join(
         source,
     };
     create_dirs(&own.state).map_err(unusable)?;
-    let identity = Identity::open_or_make(&own.config)?;
+    let key = InvitedKey::open(&own.config, token)?;
     let former = WitnessSeat::read(places).map_err(unusable)?;
     let node = Seat::read(&places.state).map_err(unusable)?;
     let request = WitnessRequest {
@@ -119,11 +124,19 @@ pub fn join(
         addresses: listen.to_vec(),
         belongs_to: former.map(|seat| seat.id),
         node_of: node.map(|seat| seat.cluster),
+        former_keys: key.former_keys(),
     };
     let request = serde_json::to_vec(&WithBuild::own(request)).unwrap_or_default();
-    let answer = comms::join(&identity, token, &request, within)?;
+    let answer = comms::join(key.identity(), token, &request, within)?;
     let admission: WitnessAdmission =
         serde_json::from_slice(&answer).map_err(|why| FoundingError::BadAnswer(why.to_string()))?;
+    let listed = admission.key.as_deref();
+    if !key.is_kept(listed) {
+        // The old disk belongs to the old key.
+        internal::leave(places).map_err(unusable)?;
+        create_dirs(&own.state).map_err(unusable)?;
+    }
+    key.install(listed)?;
     let seat = WitnessSeat {
         cluster: admission.cluster,
         id: admission.id,
@@ -137,6 +150,48 @@ pub fn join(
     }
     write(&own.state.join(SEAT_FILE), &seat).map_err(unusable)?;
     Ok(seat)
+}
+
+/// Deletes the witness's disk and records, and retires its key.
+fn delete_files(own: &Places) -> io::Result<()> {
+    // Without its membership record the machine is no witness, whatever else remains.
+    let seat = own.state.join(SEAT_FILE);
+    if seat.try_exists()? {
+        std::fs::remove_file(&seat)?;
+        files::sync_parent_dir(&seat)?;
+    }
+    if own.state.try_exists()? {
+        std::fs::remove_dir_all(&own.state)?;
+    }
+    invited_key::retire(&own.config)
+}
+
+/// Items for `qctl`, which may change in any release.
+pub mod internal {
+    use super::{CONTACT_TIMEOUT, Duration, Instant, Places, WitnessSeat, io};
+    use std::net::TcpListener;
+
+    /// Makes this machine stop being a witness, and waits until its server has closed its ports.
+    ///
+    /// # Errors
+    /// When the files cannot be deleted, or the server keeps running.
+    pub fn leave(places: &Places) -> io::Result<()> {
+        let seat = WitnessSeat::read(places).ok().flatten();
+        let listen = seat.map(|seat| seat.listen).unwrap_or_default();
+        super::delete_files(&super::folders(places))?;
+        if super::status(places).is_ok() {
+            let why = "an earlier version still serves the disk; run: systemctl stop qctl-witness";
+            return Err(io::Error::other(why));
+        }
+        let is_in_use = |address| {
+            TcpListener::bind(address).is_err_and(|why| why.kind() == io::ErrorKind::AddrInUse)
+        };
+        let until = Instant::now() + CONTACT_TIMEOUT;
+        while listen.iter().copied().any(is_in_use) && Instant::now() < until {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        Ok(())
+    }
 }
 
 /// What a running witness reports.
@@ -175,6 +230,7 @@ pub fn status(places: &Places) -> io::Result<WitnessStatus> {
 /// A witness that serves its disk until it is dropped.
 pub struct Witness {
     seat: WitnessSeat,
+    seat_file: PathBuf,
     unit: Arc<HostedUnit>,
     last_contact: Arc<Mutex<BTreeMap<Fingerprint, Instant>>>,
     socket: UnixListener,
@@ -216,9 +272,15 @@ impl Witness {
         let unit = Arc::new(HostedUnit::open(&own, label, roster, report)?);
         let last_contact = Arc::new(Mutex::new(BTreeMap::new()));
         let (disk, contacts) = (Arc::clone(&unit), Arc::clone(&last_contact));
+        let dirs = own.clone();
         let on_roster = move |node, roster: Roster| {
             // The lock also serializes roster updates from different nodes.
             let mut contacts = lock(&contacts);
+            if roster.is_destroyed {
+                let deleted = delete_files(&dirs);
+                let _wakes_the_server = UnixStream::connect(dirs.run.join(SOCKET));
+                return deleted;
+            }
             contacts.insert(node, Instant::now());
             let known = disk.roster();
             if roster.position > known.position && !roster.nodes.is_empty() {
@@ -238,6 +300,7 @@ impl Witness {
         std::fs::set_permissions(&path, Permissions::from_mode(0o666))?;
         Ok(Self {
             seat,
+            seat_file: own.state.join(SEAT_FILE),
             unit,
             last_contact,
             socket,
@@ -245,12 +308,17 @@ impl Witness {
         })
     }
 
-    /// Serves [`status`] requests forever. Everything acknowledged is durable, so the process may
-    /// be terminated at any time.
+    /// Serves [`status`] requests, and ends the process once the machine is no longer a witness.
+    /// Everything acknowledged is durable, so the process may be terminated at any time.
     pub fn run(&self) -> ! {
         quorum_arbiter::host::panics::abort_on_panic();
         loop {
             let answered = self.socket.accept().and_then(|(mut stream, _)| {
+                if matches!(self.seat_file.try_exists(), Ok(false)) {
+                    // Wait for a deletion that is in progress.
+                    let _deleted = lock(&self.last_contact);
+                    std::process::exit(0);
+                }
                 stream.set_write_timeout(Some(CONTACT_TIMEOUT))?;
                 stream.write_all(&serde_json::to_vec(&self.status())?)
             });
@@ -285,6 +353,8 @@ impl Witness {
         let nodes: BTreeMap<String, bool> = nodes.collect();
         let absent = nodes.iter().filter(|(_, is_reachable)| !**is_reachable);
         let absent = absent.map(|(node, _)| format!("{node} is not in contact with this witness"));
+        let missing = seat.listen.iter().filter(|one| is_missing(**one));
+        let missing = missing.map(|one| format!("this machine lacks its address {}", one.ip()));
         let failure = self.unit.failure().map(str::to_owned);
         let key = self.unit.label().host;
         WitnessStatus {
@@ -293,7 +363,7 @@ impl Witness {
             disk: DiskName::new(HostKind::Witness, &seat.name, &seat.listen, key).to_string(),
             votes: roster.votes,
             on_shared_disks: roster.on_shared_disks,
-            problems: failure.into_iter().chain(absent).collect(),
+            problems: failure.into_iter().chain(missing).chain(absent).collect(),
             nodes,
         }
     }

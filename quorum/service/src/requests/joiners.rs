@@ -3,15 +3,17 @@
 use crate::base::initiators::{Initiators, WithInitiators};
 use crate::base::{Context, clock, node_faults};
 use crate::disks::hosting::Hosting;
-use crate::membership::joining::{JoinRequest, OTHER_CLUSTER, RejoinRequest};
+use crate::membership::joining::{JoinRequest, OTHER_CLUSTER, RejoinRequest, WithFormerKeys};
 use crate::membership::versions;
 use crate::requests::pending::{PendingChange, PendingRequests};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::change::Verb;
 use quorum_core::internal::ADMISSION_REASON;
+use quorum_core::level::Level;
 use quorum_net::comms::InvitedJoiner;
 use quorum_net::invite::Invitations;
+use quorum_net::invite::internal::note_kept_key;
 use std::time::Duration;
 
 /// Time within which the last lease of an evicted node expires.
@@ -23,6 +25,10 @@ const EVICTION_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) struct WaitingJoiner {
     joiner: InvitedJoiner,
     request: JoinRequest,
+    /// The fingerprints of the machine's other keys.
+    former_keys: Vec<String>,
+    /// Whether the machine still has its membership record, and so may run groups or host a disk.
+    is_seated: bool,
     pub(super) until: Instant,
 }
 
@@ -44,16 +50,22 @@ pub(crate) fn on_join_request(
     else {
         return;
     };
-    let WithInitiators {
-        request: RejoinRequest {
-            request,
-            belongs_to,
-        },
-        initiators,
+    let WithFormerKeys {
+        request:
+            WithInitiators {
+                request:
+                    RejoinRequest {
+                        request,
+                        belongs_to,
+                    },
+                initiators,
+            },
+        former_keys,
     } = match serde_json::from_slice(joiner.request()) {
         Ok(request) => request,
         Err(why) => return joiner.refuse(&format!("invalid request: {why}")),
     };
+    let is_seated = belongs_to.is_some();
     if belongs_to.is_some_and(|cluster| cluster != cx.seat.cluster) {
         let cluster = &cx.seat.name;
         return joiner.refuse(&format!(
@@ -67,6 +79,8 @@ pub(crate) fn on_join_request(
     pending.joiners.push(WaitingJoiner {
         joiner,
         request,
+        former_keys,
+        is_seated,
         until,
     });
     admit_waiting_joiners(cx, pending, invitations);
@@ -104,11 +118,51 @@ pub(crate) fn admit_waiting_joiners(
         replaces.is_some() || !is_evicted(&one.request.name) || now() >= one.until
     };
     let early = &mut pending.joiners;
-    for WaitingJoiner {
-        joiner, request, ..
-    } in early.extract_if(.., is_ready).collect::<Vec<_>>()
-    {
-        submit_admission(cx, pending, invitations, joiner, request);
+    for waiting in early.extract_if(.., is_ready).collect::<Vec<_>>() {
+        submit_admission(cx, pending, invitations, waiting);
+    }
+}
+
+/// Returns the change that admits a joiner. It brings in the key that the joiner has presented,
+/// unless a listed node returns that must keep its old one.
+fn admission_verb(cx: &Context, invitations: &Invitations, waiting: &WaitingJoiner) -> Verb {
+    let (views, key) = (cx.node.views(), waiting.joiner.fingerprint());
+    let node = waiting.request.name.clone();
+    let addresses = waiting
+        .request
+        .addresses
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    let replaces = invitations.replaced_by(key).as_ref() == Some(&node);
+    let listed = views
+        .nodes
+        .get(&node)
+        .and_then(|old| old.fingerprint.clone());
+    let former = listed.filter(|listed| !replaces && waiting.former_keys.contains(listed));
+    let fingerprint = match former {
+        Some(former) if !waiting.is_seated && views.cluster.has_level(Level::SIX) => {
+            let fingerprint = key.to_string();
+            return Verb::RenewKey {
+                node,
+                former,
+                fingerprint,
+                addresses,
+            };
+        }
+        Some(former) => {
+            if let Ok(kept) = former.parse() {
+                note_kept_key(invitations, now(), key, kept);
+            }
+            former
+        }
+        None => key.to_string(),
+    };
+    Verb::AdmitNode {
+        node,
+        fingerprint,
+        addresses,
+        replaces,
     }
 }
 
@@ -117,16 +171,12 @@ fn submit_admission(
     cx: &mut Context,
     pending: &mut PendingRequests,
     invitations: &Invitations,
-    joiner: InvitedJoiner,
-    request: JoinRequest,
+    waiting: WaitingJoiner,
 ) {
-    let replaced = invitations.replaced_by(joiner.fingerprint());
-    let verb = Verb::AdmitNode {
-        node: request.name.clone(),
-        fingerprint: joiner.fingerprint().to_string(),
-        addresses: request.addresses.iter().map(ToString::to_string).collect(),
-        replaces: replaced.as_ref() == Some(&request.name),
-    };
+    let verb = admission_verb(cx, invitations, &waiting);
+    let WaitingJoiner {
+        joiner, request, ..
+    } = waiting;
     let who = format!("{}@{}", request.name, joiner.address().ip());
     let reason = ADMISSION_REASON.to_owned();
     let waiting = PendingChange::for_joiner(joiner, request.name);

@@ -55,6 +55,12 @@ impl Service {
         timers.run(at, cx, &mut resources.storage, ());
         timers.run(at, cx, &mut resources.follower, ());
         timers.run(at, cx, &mut resources.strays, resources.adoption.as_ref());
+        timers.run(
+            at,
+            cx,
+            &mut resources.departure,
+            resources.adoption.as_mut(),
+        );
         timers.run(at, cx, &mut self.secrets, ());
         timers.run(at, cx, &mut self.copies, ());
         timers.run(at, cx, &mut self.guests, ());
@@ -70,7 +76,7 @@ impl Service {
         timers.run(at, cx, &mut self.profile, ());
         timers.run(at, cx, &mut self.stored, ());
         timers.run(at, cx, &mut self.disks, ());
-        timers.run(at, cx, &mut self.hosting, ());
+        timers.run(at, cx, &mut self.hosting, self.links.found_addresses());
         timers.run(at, cx, &mut self.watchdog, &self.hosting);
         timers.run(at, cx, &mut self.fence_agents, ());
         timers.run(at, cx, &mut self.roll_worker, ());
@@ -80,6 +86,7 @@ impl Service {
         let (timers, cx) = (&mut self.timers, &mut self.cx);
         timers.run(at, cx, &mut self.overdue, ());
         timers.run(at, cx, &mut self.disk_health, &self.disks);
+        timers.run(at, cx, &mut self.link_health, (&self.links, &self.hosting));
         timers.run(at, cx, &mut self.old_writes, &self.disks);
         timers.run(at, cx, &mut self.initiators, &self.disks);
         timers.run(at, cx, &mut self.host_rules, ());

@@ -5,6 +5,7 @@ use crate::base::event_text;
 use crate::groups::guests::following;
 use crate::groups::unfenced;
 use crate::membership::leaving::set_aside;
+use quorum_net::invited_key;
 
 impl Service {
     /// Stores or forgets this node's state. Returns whether the service should be restarted.
@@ -21,7 +22,14 @@ impl Service {
             self.secrets.into_inner().forget(&self.cx);
             // Dropping the writer flushes its queue and stops its thread.
             drop(self.stored);
-            if let Err(why) = set_aside(&self.cx.places.state) {
+            let mut forgotten = set_aside(&self.cx.places.state);
+            if self.destroy.is_ending() {
+                forgotten = forgotten.and_then(|()| invited_key::retire(&self.cx.places.config));
+            }
+            if self.destroy.has_ended_all() {
+                self.hosting.release_witnesses(&self.cx);
+            }
+            if let Err(why) = forgotten {
                 let trouble = event_text::trouble_event("state", why.to_string());
                 self.cx.journal.log_event(trouble);
             }

@@ -33,7 +33,7 @@ use crate::membership::destroy::DestroyDriver;
 use crate::membership::links::Links;
 use crate::membership::profile::{ProfileDriver, read_note};
 use crate::membership::readdress::SeatSync;
-use crate::membership::{links, networks};
+use crate::membership::{leftovers, links, networks};
 use crate::queries::check::SelfCheck;
 use crate::queries::pulse::MachineFacts;
 use crate::requests::access;
@@ -83,6 +83,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
     let times = note
         .map_or(profile, |note| note.starts_with)
         .cluster_times(mode);
+    leftovers::claim(&places.state, &seat.cluster);
     let journal = Journal::open(&places.state)?;
     let for_alerts = journal.reader_from_now();
     let (store, replica, notices) = Store::open(&places.state, Some(cluster))?;
@@ -203,7 +204,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
     })?;
     alerts.reload(replica.database());
     let follower = Follower::new(
-        places.state.join("followed"),
+        places.state.join(leftovers::BASELINES_DIR),
         inputs.wrapping(|event| Input::Files(Box::new(event))),
     )?;
     let to = inbox_tx.clone();
@@ -310,6 +311,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             fitness,
             follower: timers.add(follower),
             adoption,
+            departure: timers.add(crate::groups::departure::Departure::default()),
             strays: timers.add(crate::groups::strays::Strays::new(clock.at)),
             failures: LocalFailures::default(),
             pending_since: BTreeMap::new(),
@@ -334,6 +336,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             &places.state,
         )?),
         disk_health: timers.add(crate::probes::disk_health::DiskHealth::default()),
+        link_health: timers.add(crate::probes::link_health::LinkHealth::default()),
         old_writes: timers.add(crate::probes::old_writes::OldWrites::default()),
         initiators: timers.add(crate::probes::initiators::InitiatorCheck::default()),
         host_rules: timers.add(crate::probes::host_rules::HostRules::default()),

@@ -110,17 +110,18 @@ impl Deliveries {
     }
 
     /// Removes the directories of resources that are neither assigned to this node nor still
-    /// stopping here.
-    pub(super) fn prune(&mut self, cx: &Context, is_evicted: bool, wait: &mut Wait<'_>) {
+    /// stopping here. No assignment counts on a node that `is_out` of its cluster.
+    pub(super) fn prune(&mut self, cx: &Context, is_out: bool, wait: &mut Wait<'_>) {
         let mut is_left = |above: &str, name: &str| {
             let has_failed = remove(&self.root, above, name).is_err();
             wait.until(has_failed.then(|| now() + REMOVAL_RETRY_INTERVAL));
             has_failed
         };
         let (own_name, own_state) = (cx.node.name_of(cx.me), cx.node.reports().get(&cx.me));
+        let own_state = own_state.filter(|_| !is_out || cx.runs_groups());
         self.present.retain(|(group, resource)| {
             let is_assigned = cx.node.views().groups.get(group).is_some_and(|group| {
-                !is_evicted && group.node() == own_name && group.resources.contains_key(resource)
+                !is_out && group.node() == own_name && group.resources.contains_key(resource)
             });
             let report = own_state.and_then(|state| state.groups.get(group));
             if is_assigned || report.is_some_and(|report| report.resources.contains_key(resource)) {

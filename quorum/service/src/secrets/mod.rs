@@ -238,8 +238,9 @@ impl Part for Secrets {
             self.repair_next_file(cx, wait);
         }
         // A replica without a lease may not show the assignment of a running resource yet.
-        if is_evicted || cx.node.has_left() || cx.node.lease().acts(at) {
-            self.deliveries.prune(cx, is_evicted, wait);
+        let is_out = is_evicted || cx.node.has_left();
+        if is_out || cx.node.lease().acts(at) {
+            self.deliveries.prune(cx, is_out, wait);
         }
         self.advance_proposals(cx, wait);
         let unfit = holdings::unfit_groups(cx);

@@ -11,6 +11,7 @@ use crate::base::conditions::{Condition, GroupDetails, Machine, ResourceFault};
 use crate::groups::guests;
 use quorum_api::documents::{self, Group, GroupFacts, Resource};
 use quorum_api::extensible::Fields;
+use quorum_core::node::internal::longest_start_s;
 use quorum_core::node::{Node, Now};
 use quorum_core::placement::internal::Facts;
 use quorum_core::placement::{Failover, State, Wait};
@@ -116,6 +117,7 @@ impl GroupStatus {
             .or_else(|| reported.failing_check_or_job());
         let (mut state, mut why) = describe_state(planned, reported, fault.as_ref());
         let mut facts = facts(planned, reported, fault.as_ref());
+        facts.longest_start_s = longest_start_s(group);
         if let State::LeaseRuns(on) = planned
             && let Some(host) = node.views().nodes.get(on)
             && node.peer(host.number).is_some_and(|peer| peer.is_there)
@@ -229,9 +231,15 @@ impl GroupStatus {
         nodes: &[NodeStatus],
         group: &views::Group,
     ) -> Option<Condition> {
-        // A group that is restricted to one node is meant to have no failover target.
-        let lacks_target = self.document.next.is_none() && nodes.len() > 1 && group.only.len() != 1;
-        if !lacks_target || !self.is_serving || group.are_main_resources_stopped() {
+        if !self.is_serving || group.are_main_resources_stopped() {
+            return None;
+        }
+        if let Some(only) = quorum_core::internal::narrowed_setting(group) {
+            let only = only.to_owned();
+            return Some(GroupDetails::Narrowed { only }.about(&group.name));
+        }
+        // A group that an operator has restricted to one node is meant to have no failover target.
+        if self.document.next.is_some() || nodes.len() < 2 || group.only.len() == 1 {
             return None;
         }
         let away = nodes

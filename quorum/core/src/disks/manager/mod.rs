@@ -226,6 +226,14 @@ impl DiskManager {
         }
     }
 
+    pub(super) fn has_lost_logs(&self, node: &Node) -> bool {
+        let applied = node.copy().position();
+        match &self.disks {
+            Disks::Single(single) => single.empty_at == Some(applied),
+            Disks::Several(several) => several.has_lost_logs(applied),
+        }
+    }
+
     pub(super) fn log_faults(&self, node: &Node, now: Instant) -> Vec<(Option<String>, LogFault)> {
         match &self.disks {
             Disks::Single(single) => {

@@ -43,6 +43,8 @@ pub(super) struct SingleDisk {
     ticket: Option<u64>,
     write_test: WriteTest,
     health: LogHealth,
+    /// The position of this node's replica when it last found the log wiped.
+    pub(super) empty_at: Option<Position>,
     /// The slot whose arbiter was stopped to give way, until that arbiter reports its end.
     abandoned: Option<Slot>,
     /// The disks being searched for, each with a flag that marks the target of a move.
@@ -85,6 +87,7 @@ impl SingleDisk {
             ticket: None,
             write_test: WriteTest::default(),
             health: LogHealth::default(),
+            empty_at: None,
             abandoned: None,
             searches: Vec::new(),
             found: None,
@@ -428,6 +431,7 @@ impl SingleDisk {
             let why = "the log on the quorum disk is empty. If no other node is running and the cluster \
                 has no other disk, run: qctl cluster recover";
             cx.report(Report::CannotContend(why.into()));
+            self.empty_at = Some(cx.node.copy().position());
         }
         self.drive_selection(cx, Input::Opened { wwid, log, claims });
         if self.is_returning && !self.has_left(cx) {

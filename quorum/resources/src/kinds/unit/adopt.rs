@@ -248,7 +248,11 @@ pub fn release(unit: &str) -> Outcome {
         }
     }
     if has_changed {
-        Systemd::connect()?.reload()?;
+        let systemd = Systemd::connect()?;
+        // A node leaves its cluster at every shutdown, which a reload would only delay.
+        if !systemd.is_shutting_down()? {
+            systemd.reload()?;
+        }
     }
     Ok(())
 }

@@ -388,7 +388,7 @@ impl Systemd {
         self.call_manager("StopUnit", &(unit, "replace")).map(drop)
     }
 
-    fn is_shutting_down(&self) -> Result<bool, SystemdError> {
+    pub(super) fn is_shutting_down(&self) -> Result<bool, SystemdError> {
         let which = (MANAGER_INTERFACE, "SystemState");
         let call = self.bus.call_method(
             Some(SYSTEMD),

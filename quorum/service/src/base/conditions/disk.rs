@@ -28,6 +28,8 @@ pub(crate) enum DiskDetails {
         why: String,
     },
     GivenUp,
+    /// Too many hosted disks have an empty log.
+    LogsLost,
     NotRecorded {
         why: String,
     },
@@ -62,6 +64,7 @@ impl DiskDetails {
             Self::RunsWithout { .. } => Kind::RunsWithoutDisk,
             Self::NotSeen { .. }
             | Self::GivenUp
+            | Self::LogsLost
             | Self::NotRecorded { .. }
             | Self::Contradiction { .. } => Kind::DiskUnusable,
             Self::DataDiskGone { .. } => Kind::DataDiskUnreachable,
@@ -92,6 +95,10 @@ impl DiskDetails {
                 "this machine has given up the quorum disks for `qctl cluster recover`, and is \
                  waiting for the recovering node. If the recovery was abandoned, run on every \
                  node: qctl cluster start --from-disk",
+            ),
+            Self::LogsLost => String::from(
+                "the quorum disks have lost the log, as they do when machines are restored from \
+                 backups, so the cluster needs qctl cluster recover",
             ),
             Self::NotRecorded { why } => format!(
                 "this node cannot record which quorum disks it uses, and may not find them \

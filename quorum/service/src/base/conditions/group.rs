@@ -32,6 +32,10 @@ pub(crate) enum GroupDetails {
         fault: ResourceFault,
     },
     NoTarget,
+    /// An eviction has left the group a single node.
+    Narrowed {
+        only: String,
+    },
     RequirementStopped {
         requirement: String,
     },
@@ -112,7 +116,7 @@ impl GroupDetails {
                 FaultKind::Check => Kind::CheckFailing,
                 FaultKind::Timer => Kind::JobFailing,
             },
-            Self::NoTarget => Kind::NoFailoverTarget,
+            Self::NoTarget | Self::Narrowed { .. } => Kind::NoFailoverTarget,
             Self::RequirementStopped { .. } => Kind::RequirementStopped,
             Self::CopyStale { .. } | Self::CopyNotReplicating { .. } => Kind::CopyStale,
             Self::CopyFault { .. } => Kind::CopyFault,
@@ -137,6 +141,9 @@ impl GroupDetails {
             | Self::ResourceStopped { state, .. }
             | Self::ResourceFault { state, .. } => format!("{name} {state}"),
             Self::NoTarget => format!("{name} has nowhere to go"),
+            Self::Narrowed { only } => format!(
+                "{name} has nowhere to go, because an eviction has left it with only={only}"
+            ),
             Self::RequirementStopped { requirement } => {
                 format!("{name} could not start again, because {requirement} is stopped")
             }

@@ -16,6 +16,7 @@ use quorum_core::views::check_name;
 use quorum_net::comms::InvitedJoiner;
 use quorum_net::hosted::Roster;
 use quorum_net::hosted::{DiskName, HostKind};
+use quorum_net::identity::Fingerprint;
 use quorum_net::invite::Invitations;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -44,6 +45,9 @@ pub(crate) struct WitnessRequest {
     pub(crate) belongs_to: Option<String>,
     /// The cluster of which the machine is a node, if any.
     pub(crate) node_of: Option<String>,
+    /// The fingerprints of the machine's other keys.
+    #[serde(default)]
+    pub(crate) former_keys: Vec<String>,
 }
 
 /// The reply to a witness's join request.
@@ -53,6 +57,9 @@ pub(crate) struct WitnessAdmission {
     pub(crate) id: String,
     pub(crate) profile: String,
     pub(crate) roster: Roster,
+    /// The fingerprint under which the cluster lists the witness.
+    #[serde(default)]
+    pub(crate) key: Option<String>,
 }
 
 impl Hosting {
@@ -112,6 +119,7 @@ impl Hosting {
                 "this invitation is for a node; to invite a witness, run: qctl cluster invite --witness",
             ),
             (Some(request), true) => {
+                let key = self.listed_key(cx, &request).unwrap_or(key);
                 let disk = DiskName::new(HostKind::Witness, &request.witness, &request.addresses, key);
                 match self.witness_refusal(cx, &request, &disk) {
                     Some(why) => joiner.refuse(&why),
@@ -120,6 +128,27 @@ impl Hosting {
             }
         }
         None
+    }
+
+    /// Returns the key of a joiner that is still a witness. It keeps that key, which identifies its
+    /// disk.
+    fn listed_key(&self, cx: &Context, request: &WitnessRequest) -> Option<Fingerprint> {
+        let hosts = self.hosts(cx);
+        let mut keys = hosts.all.iter().map(|host| host.disk.fingerprint);
+        keys.find(|key| request.former_keys.contains(&key.to_string()))
+    }
+
+    /// Notifies the witnesses that the cluster has been destroyed. Blocks for up to two seconds for
+    /// each that does not respond.
+    pub(crate) fn release_witnesses(&self, cx: &Context) {
+        let hosts = self.hosts(cx);
+        for host in hosts.all.iter().filter(|host| host.node.is_none()) {
+            let roster = Roster {
+                is_destroyed: true,
+                ..hosts.roster(host.disk.fingerprint)
+            };
+            self.probes.send_roster(host.disk.clone(), &roster);
+        }
     }
 
     fn witness_refusal(
@@ -156,7 +185,13 @@ impl Hosting {
                 ));
             }
             if same_name && !same_key {
-                return Some(format!("{machine} already exists in {cluster}"));
+                let remedy = match other.kind {
+                    HostKind::Witness => {
+                        format!(". To replace it, first run on a node: qctl witness remove {name}")
+                    }
+                    HostKind::Node => String::new(),
+                };
+                return Some(format!("{machine} already exists in {cluster}{remedy}"));
             }
         }
         let others = hosts.all.iter().filter(|host| host.node.is_none());
@@ -190,6 +225,7 @@ impl Hosting {
                     id: cx.seat.cluster.clone(),
                     profile: cx.seat.profile.clone(),
                     roster: hosts.roster(pending.disk.fingerprint),
+                    key: Some(pending.disk.fingerprint.to_string()),
                 };
                 let answer = serde_json::to_vec(&admission).unwrap_or_default();
                 pending.joiner.welcome(answer);

@@ -136,7 +136,8 @@ impl Founding {
             nodes: Vec::new(),
         };
         let seat = self.node.seat(own_admission, None);
-        begin_history(&self.places, &[transaction], &seat)
+        crate::membership::leftovers::clear(&self.places.state, &seat.cluster)
+            .and_then(|()| begin_history(&self.places, &[transaction], &seat))
             .map_err(FoundingError::from_state_io_error(&self.places))?;
         Ok(seat)
     }

@@ -62,3 +62,10 @@ pub fn recovered_cluster(recovery: &Recovery) -> &Cluster {
 pub fn running_peer(recovery: &Recovery) -> std::io::Result<Option<String>> {
     recovery.running_peer()
 }
+
+/// Returns the fingerprint of the key in the directory `config`, if it has a usable one.
+#[must_use]
+pub fn present_key(config: &std::path::Path) -> Option<String> {
+    let identity = quorum_net::identity::Identity::open(config).ok()??;
+    Some(identity.fingerprint().to_string())
+}

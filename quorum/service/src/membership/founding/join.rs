@@ -2,12 +2,13 @@
 
 use super::{FoundingError, LocalNode, ensure_not_a_node};
 use crate::base::initiators::{Initiators, WithInitiators};
-use crate::membership::joining::{Admission, JoinRequest, RejoinRequest, Welcome};
+use crate::membership::joining::{Admission, JoinRequest, RejoinRequest, Welcome, WithFormerKeys};
+use crate::membership::leftovers;
 use crate::membership::profile::replace_note;
 use quorum_arbiter::host::node_files::Places;
 use quorum_net::comms;
-use quorum_net::identity::Identity;
 use quorum_net::invite::Token;
+use quorum_net::invited_key::InvitedKey;
 use quorum_net::seat::Seat;
 use quorum_net::version::WithBuild;
 use quorum_resources::kinds::internal::kernel_initiators;
@@ -37,11 +38,13 @@ pub fn join(
     Ok(seat)
 }
 
-/// Asks the cluster to admit this machine. It creates the node's key if there is none. Apart
-/// from that, it only records the timing profile of a cluster that has changed it.
+/// Asks the cluster to admit this machine. The machine gets one new key for each token, and keeps
+/// its old key until it is admitted. The admission also deletes what an earlier cluster has left,
+/// and records the timing profile of a cluster that has changed it.
 ///
 /// If the machine has a seat (membership record) that no longer works, pass that seat as `former`.
-/// Only the cluster named in the seat will then admit the machine.
+/// Only the cluster named in the seat will then admit the machine. If it still lists the machine,
+/// and the token is not for a replacement, the machine keeps its key.
 ///
 /// # Errors
 /// When the key cannot be created, or the machine is not admitted within the time.
@@ -52,7 +55,7 @@ pub fn request_admission(
     former: Option<&Seat>,
     within: Duration,
 ) -> Result<Admission, FoundingError> {
-    let identity = Identity::open_or_make(&places.config)?;
+    let key = InvitedKey::open(&places.config, token)?;
     let request = RejoinRequest {
         request: JoinRequest {
             name: node.name.clone(),
@@ -69,11 +72,20 @@ pub fn request_admission(
         request,
         initiators,
     };
+    let request = WithFormerKeys {
+        request,
+        former_keys: key.former_keys(),
+    };
     let request = serde_json::to_vec(&WithBuild::own(request));
     let request = request.map_err(|why| FoundingError::Invalid(why.to_string()))?;
-    let answer = comms::join(&identity, token, &request, within)?;
+    let answer = comms::join(key.identity(), token, &request, within)?;
     let welcome: Welcome =
         serde_json::from_slice(&answer).map_err(|why| FoundingError::BadAnswer(why.to_string()))?;
+    key.install(welcome.key.as_deref())?;
+    if former.is_none() {
+        let cleared = leftovers::clear(&places.state, &welcome.admission.cluster);
+        cleared.map_err(FoundingError::from_state_io_error(places))?;
+    }
     let written = replace_note(&places.state, welcome.profile_note.as_ref());
     written.map_err(FoundingError::from_state_io_error(places))?;
     Ok(welcome.admission)

@@ -43,7 +43,7 @@ pub(super) fn upgrade_blocker_note(machines: &[MachineVersion]) -> Option<Versio
             let remove = if machine.is_witness {
                 format!("qctl witness remove {name}")
             } else {
-                format!("qctl node evict {name}")
+                format!("qctl cluster invite --replaces {name}, or qctl node evict {name}")
             };
             return Some(VersionNote::from(Fields::<VersionNote> {
                 text: format!("{name} is unreachable, so its version is unknown"),

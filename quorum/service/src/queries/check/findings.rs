@@ -132,7 +132,9 @@ impl Comparison<'_> {
                 let name = &node.name;
                 if self.online.contains(name) {
                     let text = format!("{name} is online, but its check timed out");
-                    let next = format!("repeat the command; if the problem persists, run on {name}: qctl events");
+                    let next = format!(
+                        "repeat the command; if the problem persists, run on {name}: qctl events"
+                    );
                     return Issue(text, next);
                 }
                 let text = format!("{name} is unreachable and was not checked");
@@ -140,8 +142,9 @@ impl Comparison<'_> {
                     return Issue(text, crate::base::conditions::CHECK_ELSEWHERE.to_owned());
                 }
                 let next = format!(
-                    "start {name}, or run qctl cluster start on it. If it is gone for good: qctl node \
-                     evict {name}"
+                    "start {name}, or run qctl cluster start on it. If it is gone for good, \
+                     replace it: qctl cluster invite --replaces {name}. If it gets no replacement: \
+                     qctl node evict {name}"
                 );
                 Issue(text, next)
             })

@@ -177,6 +177,8 @@ impl MultiDisk {
                 None => cx.node.log_seen(cx.now, (*log.database).clone()),
             }
         }
+        let is_empty = position == Position::START;
+        self.disks[index].empty_at = is_empty.then(|| cx.node.copy().position());
         self.disks[index].seen = Some(log);
         self.is_stale = true;
     }

@@ -89,6 +89,8 @@ pub(super) struct Disk {
     pub(super) ticket: u64,
     /// The log's contents when it was last read.
     pub(super) seen: Option<LogState>,
+    /// The position of this node's replica when the log was last read, if the log was empty.
+    pub(super) empty_at: Option<Position>,
     /// The log's contents, if its last claim in the present hold could read but not write.
     pub(super) unclaimed: Option<Box<Database>>,
     pub(super) write_test: WriteTest,
@@ -121,6 +123,7 @@ impl Disk {
             has_failed: false,
             ticket: 0,
             seen: None,
+            empty_at: None,
             unclaimed: None,
             write_test: WriteTest::default(),
             health: LogHealth::default(),

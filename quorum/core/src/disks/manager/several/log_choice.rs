@@ -76,6 +76,18 @@ pub(super) fn quorum_value<T: Ord + Copy>(
 }
 
 impl MultiDisk {
+    /// Returns whether empty logs rule out a quorum. A reading counts only while the replica is
+    /// still at `applied`, because any owner would advance it.
+    pub(in crate::disks::manager) fn has_lost_logs(&self, applied: Position) -> bool {
+        let may_vote = |wwid: &str| {
+            let is_empty = self
+                .disk(wwid)
+                .is_some_and(|disk| disk.empty_at == Some(applied));
+            (!is_empty).then_some(())
+        };
+        self.known.set.highest_on_majority(may_vote).is_none()
+    }
+
     /// Returns the disk's vote according to its log as last read, or `None` if it has no vote.
     pub(super) fn vote<'a>(&self, cx: &Context<'_>, disk: &'a Disk) -> Option<Vote<'a>> {
         let log = &disk.seen.as_ref()?.database;

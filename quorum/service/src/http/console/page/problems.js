@@ -97,7 +97,7 @@ function problemsOf(status) {
       since: silentSince(name),
       reason: `Switch ${name} on, or run this command on it`,
       aside: status.owner
-        ? ['If it is gone for good: ', h('code', {}, `qctl node evict ${name}`)]
+        ? ['If it is gone for good, replace it: ', h('code', {}, `qctl cluster invite --replaces ${name}`)]
         : ['This node may be the one that is cut off. First run on another: ', h('code', {}, 'qctl status')],
       command: 'qctl cluster start',
     })),
@@ -159,6 +159,14 @@ function overridingProblem(status) {
 }
 
 function ofCluster(status, problem) {
+  if (problem.kind === 'no-owner' && problem.details.defender) {
+    return {
+      title: `This node is cut off from the owner ${problem.details.defender}`,
+      since: lastEventAt('suspected', 'disk-ended', 'term-ended'),
+      reason: 'The groups may be running there. Repair the network between the two nodes, in both directions',
+      command: 'qctl network list',
+    };
+  }
   if (problem.kind === 'no-owner') {
     return {
       title: 'Nobody owns the quorum disk',
