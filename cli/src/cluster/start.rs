@@ -5,11 +5,11 @@
     reason = "all other errors are reported in the same way"
 )]
 
-use super::join::wait_for_membership;
+use super::join::{wait_for_membership, wait_for_owner};
 use super::units;
 use crate::client::change::{Change, Outcome};
 use crate::client::host::{Host, NO_CLUSTER_ADVICE, NO_CLUSTER_MESSAGE, QUERY_TIMEOUT};
-use crate::node::listen::parse_address;
+use crate::node::listen::{parse_address, require_own_address};
 use crate::node::local_seat;
 use crate::node::service::{STARTUP_TIMEOUT, ensure_service_running, is_running};
 use qctl_toolkit::common::Context;
@@ -20,7 +20,9 @@ use quorum::service::admin::AdminError;
 use quorum::service::comms::CommsError;
 use quorum::service::node::{Group, Seat, ServeError, Service};
 use quorum::service::requests::{Reseat, ReturnToCluster, StartCluster};
+use quorum_api::requests::FindPeer;
 use quorum_arbiter::internal::process_name::own_program;
+use quorum_net::listen::is_missing;
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -28,6 +30,9 @@ use std::time::{Duration, Instant};
 
 /// Maximum number of groups named in a remark.
 const LISTED_GROUPS_MAX: usize = 5;
+
+/// Interval between checks whether the address for metrics has appeared.
+const ADDRESS_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// `qctl serve`.
 #[derive(clap::Args, Debug)]
@@ -43,6 +48,7 @@ impl Serve {
     /// Runs the service until it is asked to stop.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         // Signals must be set up before any other thread starts.
+        quorum_service::inheritance::shield_children();
         let interrupts = Interrupts::catch(context.output.is_json());
         let places = self.host.places();
         if self.host.host_files.is_none()
@@ -64,10 +70,7 @@ impl Serve {
             Failure::new(Exit::CannotOpen, why.to_string(), next)
         })?;
         if let Some(address) = self.metrics {
-            let host = self.host.clone();
-            let at = metrics::serve(address, move || {
-                crate::node::metrics::render_current_metrics(&host)
-            })?;
+            let at = serve_metrics(&self.host, address)?;
             context
                 .output
                 .message(&format!("metrics at http://{at}/metrics"));
@@ -96,17 +99,42 @@ impl Serve {
     }
 }
 
+/// Serves the metrics, and returns their address. One of the node's own addresses may appear later.
+fn serve_metrics(host: &Host, address: metrics::Address) -> Result<SocketAddr, Failure> {
+    let (seat, host) = (local_seat::read_seat(host)?, host.clone());
+    let page = move || crate::node::metrics::render_current_metrics(&host);
+    let mut own = seat.iter().flat_map(|seat| &seat.listen);
+    if !(is_missing(address.0) && own.any(|one| one.ip() == address.0.ip())) {
+        return metrics::serve(address, page);
+    }
+    let serve_later = move || {
+        while metrics::serve(address, page.clone()).is_err() {
+            std::thread::sleep(ADDRESS_POLL_INTERVAL);
+        }
+    };
+    let thread = std::thread::Builder::new().name("metrics".to_owned());
+    thread.spawn(serve_later).map(|_| address.0).map_err(|why| {
+        let message = format!("cannot start a thread: {why}");
+        Failure::new(Exit::CannotOpen, message, "raise the limit on tasks")
+    })
+}
+
 /// `qctl cluster start`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
 Examples:
   qctl cluster start
   qctl cluster start --address 10.0.0.7
-      this machine's address has changed; the other nodes are informed")]
+      this machine's address has changed; the other nodes are informed
+  qctl cluster start --address 10.2.0.2 --peer 10.2.0.1
+      the others have new addresses too, and one of them runs at 10.2.0.1")]
 pub(crate) struct Args {
     /// This machine's new addresses for the other nodes, one for each network
     #[arg(long = "address", value_name = "ADDRESS")]
     addresses: Vec<String>,
+    /// Where another node runs now, if that is not where this machine last knew it
+    #[arg(long, value_name = "ADDRESS")]
+    peer: Option<String>,
     /// Start without a network link: every other machine is off, and stays off
     #[arg(long)]
     alone: bool,
@@ -125,18 +153,20 @@ impl Args {
     pub(crate) fn run(&self, context: &mut Context) -> Result<Exit, Failure> {
         let Self {
             addresses,
+            peer,
             alone,
             from_disk,
             change,
         } = self;
         let host = &change.host;
         if change.is_dry_run() {
-            if !addresses.is_empty() || *alone || *from_disk {
-                let message = "--address, --alone and --from-disk change this machine and do not support --dry-run";
+            if !addresses.is_empty() || peer.is_some() || *alone || *from_disk {
+                let message = "--address, --peer, --alone and --from-disk change this machine and do not support --dry-run";
                 return Err(Failure::usage(message, "qctl cluster start --dry-run"));
             }
             return change.submit_and_print(context, &StartCluster {});
         }
+        let peer = peer.as_deref().map(parse_address).transpose()?;
         let has_moved = !addresses.is_empty() && self.change_addresses()?;
         let rejoined = rejoin(host)?;
         if *alone || *from_disk {
@@ -146,9 +176,17 @@ impl Args {
             };
             host.ask(&request, QUERY_TIMEOUT)?;
         }
-        if !addresses.is_empty() {
+        if !*alone {
+            refuse_if_unreachable(host)?;
+        }
+        if let Some(address) = peer {
+            let found = host.ask(&FindPeer { address }, QUERY_TIMEOUT)?;
+            let text = format!("{} responds at {address}", found.node);
+            context.output.message(&text);
+        }
+        if !addresses.is_empty() || peer.is_some() {
             // The node cannot communicate with the others until they accept its new addresses.
-            wait_for_membership(context, host)?;
+            wait_after_move(context, change, peer.is_some())?;
         }
         let mut changed = change.submit(context, &StartCluster {})?;
         // The reply covers only the database.
@@ -184,8 +222,17 @@ impl Args {
         if listen == seat.listen {
             return Ok(false);
         }
-        let is_held = |one: &&SocketAddr| seat.listen.contains(one) && is_running(host);
-        crate::node::listen::check_can_listen(listen.iter().filter(|one| !is_held(one)))?;
+        // An address that stays may belong to a network that is down.
+        let may_be_missing = !listen.iter().copied().all(is_missing);
+        let is_kept = |one: &SocketAddr| {
+            seat.listen.contains(one)
+                && if is_missing(*one) {
+                    may_be_missing
+                } else {
+                    is_running(host)
+                }
+        };
+        crate::node::listen::check_can_listen(listen.iter().filter(|one| !is_kept(one)))?;
         let reseat = Reseat {
             seat: Seat { listen, ..seat },
             anew: false,
@@ -193,6 +240,40 @@ impl Args {
         };
         local_seat::take_new_seat(host, &reseat).map(|()| true)
     }
+}
+
+/// Fails if this node has no owner and has lost all its addresses, because waiting would not help.
+fn refuse_if_unreachable(host: &Host) -> Result<(), Failure> {
+    // A caller who cannot read the membership record gets the service's own reply.
+    let seat = local_seat::read_seat(host).ok().flatten();
+    let seat = seat.filter(|_| crate::client::remote::destination().is_none());
+    let Some(Err(lost)) = seat.as_ref().map(require_own_address) else {
+        return Ok(());
+    };
+    host.status()?.owner.map(drop).ok_or(lost)
+}
+
+/// Waits until a node that has moved, or whose peers have, is a member again.
+fn wait_after_move(context: &mut Context, change: &Change, has_peer: bool) -> Result<(), Failure> {
+    const PORTS: &str = "UDP ports 3343 and 3344 must be open";
+    let (notice, next) = if has_peer {
+        (
+            "waiting for an owner of the quorum disk; you can start the other nodes meanwhile",
+            format!("qctl status   (shows what is missing); {PORTS}"),
+        )
+    } else {
+        (
+            "waiting for the other nodes; if they have moved too, start them meanwhile, and name \
+             this one with --peer",
+            format!(
+                "qctl cluster start --peer ADDRESS   (of another node, if that has moved too); \
+                 otherwise {PORTS}"
+            ),
+        )
+    };
+    let message = "this machine's service is running, but has not found an owner yet";
+    let failure = Failure::new(Exit::TimedOut, message, next);
+    wait_for_owner(context, &change.host, change.timeout(), notice, failure)
 }
 
 /// Returns remarks about the groups that should be running but are not online.

@@ -1,14 +1,14 @@
 //! Starts this machine's service, through systemd or directly.
 
-use super::listen::lost_address;
+use super::listen::require_own_address;
 use crate::client::host::{Host, NO_CLUSTER_ADVICE, NO_CLUSTER_MESSAGE};
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::ERROR_LABEL;
 use quorum::service::node::Seat;
 use quorum_arbiter::internal::process_name::own_program;
+use quorum_arbiter::keeper::pre_exec::{begin_session, withhold_inherited_descriptors};
 use scsi::internal::files::{Readers, append_for, create_dirs};
 use std::io;
-use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -33,21 +33,7 @@ pub(crate) fn ensure_service_running(host: &Host) -> Result<(), Failure> {
                 NO_CLUSTER_ADVICE,
             ));
         }
-        Ok(Some(seat)) => {
-            if let Some((lost, there)) = lost_address(&seat) {
-                let message = format!(
-                    "this machine no longer has the address {lost}, which the other nodes use to reach it"
-                );
-                let next = there.first().map_or_else(
-                    || {
-                        "configure an address, then run: qctl cluster start --address ADDRESS"
-                            .to_owned()
-                    },
-                    |there| format!("qctl cluster start --address {there}"),
-                );
-                return Err(Failure::new(Exit::CannotOpen, message, next));
-            }
-        }
+        Ok(Some(seat)) => require_own_address(&seat)?,
         // If the membership record is unreadable, the service itself reports the error.
         Err(_) => {}
     }
@@ -123,8 +109,10 @@ fn spawn_service(host: &Host) -> io::Result<Child> {
         .current_dir("/")
         .stdin(Stdio::null())
         .stdout(log.try_clone()?)
-        .stderr(log)
-        .process_group(0);
+        .stderr(log);
+    // Neither the caller's terminal nor its pipes and locks may stay open in the service.
+    begin_session(&mut command);
+    withhold_inherited_descriptors();
     // The service may outlive the process that started it.
     command.spawn()
 }

@@ -11,6 +11,7 @@ pub mod embedded;
 pub(crate) mod groups;
 pub(crate) mod history;
 pub mod http;
+pub mod inheritance;
 pub mod membership;
 pub(crate) mod power;
 mod probes;

@@ -49,6 +49,41 @@ pub fn default_sigchld() -> nix::Result<()> {
     unsafe { signal(Signal::SIGCHLD, SigHandler::SigDfl) }.map(|_before| ())
 }
 
+/// Blocks each signal that this process ignores, and restores its default action. The signal still
+/// has no effect here, but [`unblock_signals`] now gives it back to a child. SIGPIPE stays ignored,
+/// because [`Command`] restores it. Call this before any thread starts.
+pub fn block_ignored_signals() {
+    for number in (1..=libc::SIGRTMAX()).filter(|number| *number != libc::SIGPIPE) {
+        // SAFETY: the struct is plain data, for which all zeros are valid.
+        let mut action: libc::sigaction = unsafe { std::mem::zeroed() };
+        // SAFETY: the call changes nothing, and writes only to the live struct. It fails for the
+        // signals that the C library reserves, which leaves the struct as it is.
+        unsafe { libc::sigaction(number, std::ptr::null(), &raw mut action) };
+        if action.sa_sigaction != libc::SIG_IGN {
+            continue;
+        }
+        // `SigSet` cannot name real-time signals.
+        let mut set: libc::sigset_t = *SigSet::empty().as_ref();
+        // SAFETY: the call writes only to the live set.
+        unsafe { libc::sigaddset(&raw mut set, number) };
+        // SAFETY: the call only reads the live set.
+        unsafe { libc::pthread_sigmask(libc::SIG_BLOCK, &raw const set, std::ptr::null_mut()) };
+        // SAFETY: the default action runs no code of ours.
+        unsafe { libc::signal(number, libc::SIG_DFL) };
+    }
+}
+
+/// Prevents children from getting the descriptors that this process has inherited, except for the
+/// three standard streams. Without `/proc`, nothing changes.
+pub fn withhold_inherited_descriptors() {
+    let entries = std::fs::read_dir("/proc/self/fd").into_iter().flatten();
+    let numbers = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+    for number in numbers.filter(|number: &RawFd| *number > libc::STDERR_FILENO) {
+        // SAFETY: the call only sets a flag, and fails if the descriptor has been closed.
+        unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) };
+    }
+}
+
 /// The socket to which the SIGTERM handler writes.
 static SIGTERM_SOCKET: OnceLock<UnixStream> = OnceLock::new();
 

@@ -41,6 +41,7 @@ pub(super) fn run() -> io::Result<()> {
     // A child that inherited the socket would hide the death of this process.
     nix::unistd::dup2_stdin(File::open("/dev/null")?)?;
     default_sigchld()?;
+    crate::inheritance::shield_children();
     let reporter = Reporter(Arc::new(Mutex::new(application.try_clone()?)));
     let service = match open() {
         Ok(service) => service,

@@ -21,6 +21,7 @@ use crate::roll;
 use delivery::{Deliveries, Shared};
 use quorum_arbiter::internal::children::wait_within;
 use quorum_arbiter::internal::oom::spawn_unprotected;
+use quorum_arbiter::keeper::unblock_signals;
 use quorum_core::alarms::internal::Step;
 use quorum_core::database::Database;
 use quorum_core::ids::NodeNumber;
@@ -290,6 +291,7 @@ impl Agent {
 
 fn spawn(command: &mut Command) -> io::Result<Child> {
     command.env_remove("NOTIFY_SOCKET").current_dir("/");
+    unblock_signals(command);
     spawn_unprotected(command.stderr(Stdio::null()).process_group(0))
 }
 
