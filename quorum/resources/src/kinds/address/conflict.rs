@@ -22,6 +22,11 @@ const REANNOUNCE_AFTER_S: [u64; 4] = [1, 2, 5, 30];
 /// Interval between announcements while a lost cluster node still claims the address.
 const CONTESTED_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Interval between two probes of whether a lost cluster node still claims the address.
+const LOST_PROBE_INTERVAL: Duration = Duration::from_secs(5);
+/// Number of unanswered probes after which that node no longer claims the address.
+const LOST_PROBES_MAX: u32 = 3;
+
 /// Maximum delay of an announcement. Later announcements are dropped, because a stalled host may
 /// have lost the address and must not attract traffic when it resumes.
 const LATENESS_MAX: Duration = Duration::from_millis(500);
@@ -61,6 +66,10 @@ pub(super) struct ConflictDetector {
     next: Option<Instant>,
     /// The MAC of a lost cluster node that still claims the address.
     lost: Option<Mac>,
+    /// The MAC of a lost node that has stopped claiming the address. It may only be unreachable.
+    formerly_lost: Option<Mac>,
+    /// When to probe the lost node next, and how many probes it has left unanswered.
+    lost_probe: Option<(Instant, u32)>,
     suspect: Option<SuspectedHolder>,
     /// When to probe again because a reply had to be ignored.
     probes_at: Option<Instant>,
@@ -88,6 +97,8 @@ impl ConflictDetector {
             announced: 0,
             next: None,
             lost,
+            formerly_lost: None,
+            lost_probe: lost.map(|_| (begun + LOST_PROBE_INTERVAL, 0)),
             suspect: None,
             probes_at: None,
             defends_at: None,
@@ -96,6 +107,12 @@ impl ConflictDetector {
         };
         detector.next = detector.next_announcement(begun);
         detector
+    }
+
+    /// Adapts a new state to a host that receives no claims, to which silence proves nothing.
+    pub(super) const fn without_claims(mut self) -> Self {
+        self.lost_probe = None;
+        self
     }
 
     fn next_announcement(&self, at: Instant) -> Option<Instant> {
@@ -109,7 +126,13 @@ impl ConflictDetector {
     /// Handles a neighbour's claim to the address. Returns whether the neighbour held the address
     /// before this host did.
     pub(super) fn handle_claim(&mut self, at: Instant, mac: Mac) -> bool {
-        if self.lost.is_some() {
+        if self.formerly_lost == Some(mac) {
+            self.mark_lost(at, mac);
+        }
+        if let Some(lost) = self.lost {
+            if let Some((_, unanswered)) = self.lost_probe.as_mut().filter(|_| lost == mac) {
+                *unanswered = 0;
+            }
             return false;
         }
         if let Some(suspect) = self.suspect {
@@ -142,6 +165,7 @@ impl ConflictDetector {
     /// Records that the machine claiming the address is a lost cluster node.
     pub(super) fn mark_lost(&mut self, at: Instant, mac: Mac) {
         (self.suspect, self.next, self.lost) = (None, Some(at), Some(mac));
+        (self.formerly_lost, self.lost_probe) = (None, Some((at + LOST_PROBE_INTERVAL, 0)));
     }
 
     /// Returns the MAC of a lost cluster node that still claims the address, if any.
@@ -158,7 +182,14 @@ impl ConflictDetector {
     /// Returns when the next action is due.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         let suspect = self.suspect.map(|suspect| suspect.due);
-        let dues = [self.next, suspect, self.probes_at, self.defends_at];
+        let lost_probe = self.lost_probe.map(|(due, _)| due);
+        let dues = [
+            self.next,
+            suspect,
+            self.probes_at,
+            self.defends_at,
+            lost_probe,
+        ];
         dues.into_iter().flatten().min()
     }
 
@@ -189,6 +220,14 @@ impl ConflictDetector {
         }
         if self.probes_at == Some(due) {
             self.probes_at = None;
+            return Some(OutgoingPacket::Probe);
+        }
+        if let Some((_, unanswered)) = self.lost_probe.take_if(|(next, _)| *next == due) {
+            if unanswered >= LOST_PROBES_MAX {
+                (self.formerly_lost, self.next) = (self.lost.take(), None);
+                return None;
+            }
+            self.lost_probe = Some((at + LOST_PROBE_INTERVAL, unanswered + 1));
             return Some(OutgoingPacket::Probe);
         }
         let suspect = self.suspect.take()?;
@@ -303,6 +342,33 @@ mod tests {
         // This host stalled in the meantime.
         assert_eq!(drain_due_packets(&mut detector, 18_000), []);
         assert_eq!(detector.recent_claimant(at(600_000)), None);
+    }
+
+    #[test]
+    fn a_lost_node_is_reported_only_while_it_answers() {
+        let mut detector = ConflictDetector::new(at(0), Some(FIRST_MAC));
+        let mut deaf = detector.clone().without_claims();
+        for now in (1000..=60_000).step_by(1000) {
+            if drain_due_packets(&mut detector, now).contains(&OutgoingPacket::Probe) {
+                detector.handle_claim(at(now), FIRST_MAC);
+            }
+            drain_due_packets(&mut deaf, now);
+        }
+        assert_eq!(detector.lost_claimant(), Some(FIRST_MAC));
+        assert_eq!(deaf.lost_claimant(), Some(FIRST_MAC));
+        for now in (61_000..=80_000).step_by(1000) {
+            drain_due_packets(&mut detector, now);
+        }
+        assert_eq!(detector.lost_claimant(), None);
+        assert_eq!(detector.next_deadline(), None);
+
+        // Only its cable was out.
+        assert!(!detector.handle_claim(at(90_000), FIRST_MAC));
+        assert_eq!(detector.lost_claimant(), Some(FIRST_MAC));
+        assert_eq!(
+            drain_due_packets(&mut detector, 90_000),
+            [OutgoingPacket::Announcement]
+        );
     }
 
     #[test]

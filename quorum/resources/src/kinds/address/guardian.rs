@@ -93,11 +93,15 @@ impl Guardian {
         wire.as_ref()
             .map_or(Ok(()), NeighbourSocket::set_nonblocking)?;
         let (end, stop_pipe) = pipe()?;
+        let mut detector = ConflictDetector::new(now(), lost);
+        if changes.is_none() {
+            detector = detector.without_claims();
+        }
         let shared = Arc::new(Shared {
             guarded,
             state: Mutex::new(State {
                 is_stopped: false,
-                detector: ConflictDetector::new(now(), lost),
+                detector,
                 removed_at: Vec::new(),
                 lost: None,
             }),
