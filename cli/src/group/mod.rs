@@ -535,6 +535,7 @@ fn show(context: &mut Context, name: &str, host: &Host) -> Result<Exit, Failure>
     let copies = GroupCopies::fetch(host, &groups);
     let group = status::Groups::detailed(groups)
         .with_parents(parents)
+        .with_longest_starts(|name| reply.group_facts.get(name)?.longest_start_s)
         .with_checks(&prefix, &settings);
     context.output.report(&WithCopies(
         GroupDetails {

@@ -27,7 +27,8 @@ restarts that resource.
 
 Examples:
   qctl group set web prefer=a,b failback='Sat 22-5' apart-from=db
-  qctl group set web check=http://localhost:8080/health")]
+  qctl group set web check=http://localhost:8080/health
+  qctl group set web longest_start=      forgets the start time that was learnt")]
 pub(super) struct Set {
     /// The group
     group: String,
@@ -64,6 +65,7 @@ fn meaning_of(key: &str) -> Option<Meaning> {
     let other = |command: &str| Meaning::OtherCommand(command.to_owned());
     Some(match name.as_str() {
         "apart_from" => Meaning::Group("apart".to_owned()),
+        "longest_start" => Meaning::Group("longest_start".to_owned()),
         "address" => resource("address", |kind| kind.takes_address_with_prefix("address")),
         "service" => resource("unit", TypeFacts::is_systemd_unit),
         "command" => resource("command", TypeFacts::is_command),

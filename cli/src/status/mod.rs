@@ -13,6 +13,7 @@ pub(crate) mod history;
 pub(crate) mod instances;
 mod layout;
 pub(crate) mod nagios;
+mod network_advice;
 pub(crate) mod plan;
 mod profile_advice;
 mod quorum_advice;
@@ -360,6 +361,7 @@ pub(crate) struct Groups {
     detailed: bool,
     checks: CheckSettings,
     parents: Parents,
+    longest_starts_s: BTreeMap<String, u32>,
 }
 
 /// The health check settings of one group, by resource name.
@@ -373,6 +375,7 @@ impl Groups {
             detailed,
             checks: BTreeMap::new(),
             parents: Parents::new(),
+            longest_starts_s: BTreeMap::new(),
         }
     }
 
@@ -383,11 +386,19 @@ impl Groups {
             detailed,
             checks: BTreeMap::new(),
             parents: Parents::new(),
+            longest_starts_s: BTreeMap::new(),
         }
     }
 
     pub(crate) fn with_parents(self, parents: Parents) -> Self {
         Self { parents, ..self }
+    }
+
+    /// Adds the start times that the cluster has learnt, given a group's name.
+    pub(crate) fn with_longest_starts(mut self, seconds: impl Fn(&str) -> Option<u32>) -> Self {
+        let learnt = |group: &Group| Some((group.name.clone(), seconds(&group.name)?));
+        self.longest_starts_s = self.all.iter().filter_map(learnt).collect();
+        self
     }
 
     /// Adds the health check settings among the database `values` below a group's key.
@@ -446,6 +457,9 @@ pub(crate) struct GroupsDocument<'a> {
     /// For `group show`: the health check settings of each resource that has any.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     checks: CheckSettings,
+    /// For `group show`: the longest recent start of each group that was slow, in seconds.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    longest_starts_s: BTreeMap<String, u32>,
 }
 
 impl Report for Groups {
@@ -457,7 +471,8 @@ impl Report for Groups {
         json!(GroupsDocument {
             groups: &self.all,
             parents: self.parents.clone(),
-            checks: self.checks.clone()
+            checks: self.checks.clone(),
+            longest_starts_s: self.longest_starts_s.clone()
         })
     }
 
@@ -469,7 +484,19 @@ impl Report for Groups {
             flagged: BTreeSet::new(),
             layout: Layout::full(),
         };
-        table.write(page)
+        table.write(page)?;
+        for (name, seconds) in &self.longest_starts_s {
+            let group = quorum_core::views::configured_name(name);
+            writeln!(
+                page,
+                "            {name} has taken up to {seconds} s to start, so its failover waits longer"
+            )?;
+            writeln!(
+                page,
+                "            to reset that: qctl group set {group} longest_start="
+            )?;
+        }
+        Ok(())
     }
 }
 

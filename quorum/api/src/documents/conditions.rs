@@ -63,6 +63,9 @@ extensible!(
         /// A stopped resource, if the group is online without any of its main resources.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub stopped_main: Option<String>,
+        /// The longest recent start in seconds, if it was slow enough to delay a failover.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub longest_start_s: Option<u32>,
     }
 );
 

@@ -4,6 +4,9 @@
 //! often just waits for the cause of the failure to pass, and one such wait would make the cluster
 //! slow to leave every later failure.
 //!
+//! A start during which the group's resources were reconfigured, or the group was held, does not
+//! count either. It has probably waited for an operator, as after a mistyped check.
+//!
 //! Every node measures, so that a new owner also knows the starts that began before its term. A
 //! report that is late or skipped makes a start seem longer, which only makes a later restart more
 //! patient.
@@ -16,8 +19,8 @@ use crate::ids::NodeNumber;
 use crate::level::Level;
 use crate::placement::Order;
 use crate::resource::{GroupReport, GroupStage, State};
-use crate::views::{Group, Measurement, key};
-use std::collections::BTreeMap;
+use crate::views::{Group, Measurement, Views, key};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -69,6 +72,31 @@ impl StartTimes {
             self.began.insert(place, starting);
         }
     }
+
+    /// Drops the measurements that the change from `old` to `new` has spoilt.
+    pub(super) fn on_views_changed(&mut self, old: &Views, new: &Views) {
+        if self.began.is_empty() {
+            return;
+        }
+        let changed = new.groups.changed_since(&old.groups).into_iter();
+        let spoilt = BTreeSet::from_iter(changed.filter(|name| {
+            let both = old.groups.get(*name).zip(new.groups.get(*name));
+            both.is_none_or(|(old, new)| !starts_alike(old, new))
+        }));
+        self.began.retain(|(_, group), _| !spoilt.contains(group));
+    }
+}
+
+/// Returns whether two versions of a group agree in all that a start depends on.
+fn starts_alike(old: &Group, new: &Group) -> bool {
+    let mut pairs = old.resources.values().zip(new.resources.values());
+    old.held == new.held
+        && old.resources.keys().eq(new.resources.keys())
+        && pairs.all(|(old, new)| {
+            (&old.kind, &old.parameters, &old.check) == (&new.kind, &new.parameters, &new.check)
+                && (&old.needs, old.wanted) == (&new.needs, new.wanted)
+                && old.secrets() == new.secrets()
+        })
 }
 
 impl Node {
