@@ -12,7 +12,8 @@
 //! * Level 4 (since 0.1.4): an owner that cannot write its log gives way; quorum disks without
 //!   APTPL; early moves, retries and `tolerate_s`.
 //! * Level 5 (since 0.1.5): nodes send each fact of their reports in a field of its own.
-//! * Level 6 (since 0.1.6): the timing profile of a running cluster can change.
+//! * Level 6 (since 0.1.6): a hold is a duration; nodes record why they were lost;
+//!   the timing profile of a running cluster can change.
 //!
 //! Invariants:
 //! * the cluster's level never decreases;

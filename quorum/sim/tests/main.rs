@@ -1,6 +1,8 @@
 //! The scripts, random worlds of arbitration, and one random cluster for each feature.
 
 mod absence;
+mod address_changes;
+mod clock_steps;
 mod cluster_guards;
 mod cluster_traces;
 mod consent;

@@ -1,7 +1,9 @@
 //! Records outages, and keeps the history within its share of the database.
 
-use super::validator::{Validated, Validator};
+use super::code;
+use super::validator::{Validated, Validator, refuse};
 use crate::database::Value;
+use crate::history::loss_causes::{self, LossCause};
 use crate::history::{BYTES_MAX, Ledger, ROOT, Update};
 use crate::level::Level;
 use crate::views::key;
@@ -11,6 +13,20 @@ use std::collections::{BTreeMap, BinaryHeap};
 const SLACK_BYTES: usize = 8 * 1024;
 
 impl Validator<'_> {
+    pub(super) fn record_loss_cause(&self, node: &str, at_ms: u64, cause: &str) -> Validated {
+        let cluster = &self.views().cluster;
+        cluster.require_level(Level::SIX, "the cause of a loss")?;
+        let unknown = || refuse(code::USAGE, format!("unknown cause {cause:?}"));
+        let cause = LossCause::named(cause).ok_or_else(unknown)?;
+        let mut edit = self.edit();
+        // The node may have been renamed or evicted since.
+        if self.views().nodes.contains_key(node) {
+            let (key, causes) = loss_causes::record(self.database, node, at_ms, cause);
+            edit.set(key, causes);
+        }
+        Ok(edit.into_effects())
+    }
+
     pub(super) fn record_history(&self, updates: &[(String, Update)]) -> Validated {
         let views = self.views();
         views.cluster.require_level(Level::THREE, "the history")?;

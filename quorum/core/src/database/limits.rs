@@ -64,7 +64,8 @@ pub(crate) fn is_operational(database: &Database, effect: &Effect) -> bool {
     };
     match key.names().collect::<Vec<_>>()[..] {
         ["cluster", field] => {
-            ["stopped", "held_until_ms", "disk_to", "disk_to_since"].contains(&field)
+            let holds = ["held_until_ms", "held_since", "held_for_ms"].contains(&field);
+            holds || ["stopped", "disk_to", "disk_to_since"].contains(&field)
         }
         [
             "groups",

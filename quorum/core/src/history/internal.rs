@@ -1,5 +1,6 @@
 //! Connects a [`Tracker`] to a [`Node`], for the service and the simulator.
 
+pub use super::loss_causes::{LossCause, explained_cause};
 pub use super::scene::Scene;
 pub use super::tracker::Tracker;
 

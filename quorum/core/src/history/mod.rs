@@ -23,6 +23,7 @@ mod hearing;
 pub mod internal;
 mod latency;
 mod ledger;
+pub(crate) mod loss_causes;
 mod needs;
 mod onset;
 mod outage;

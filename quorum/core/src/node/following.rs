@@ -114,6 +114,10 @@ impl Node {
             self.on_new_term(now);
         }
         self.pass_health_checks(&views);
+        self.hold = super::hold::HoldTimer::follow(self.hold, now.at, views.cluster.hold_countdown);
+        self.states
+            .start_times
+            .on_views_changed(&self.views.views, &views);
         let starts_from = self.first_startable_position(position);
         let present = own.filter(|own| self.runner.matches_node_and_start(&own.name, starts_from));
         if let Some(own) = present {

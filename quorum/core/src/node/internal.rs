@@ -2,6 +2,7 @@
 
 pub use super::consent::Consent;
 pub use super::eviction::has_applied_eviction;
+pub use super::hold::hold_left;
 pub use super::profile::{
     Guard as ProfileGuard, Guards as ProfileGuards, Note as ProfileNote, Phase as ProfilePhase,
     ProfileChanges, Progress as ProfileProgress, Stage as ProfileStage,
@@ -20,6 +21,12 @@ use crate::level::Level;
 /// Returns the level of each node that has reported one.
 pub fn reported_levels(node: &Node) -> impl Iterator<Item = (NodeNumber, Level)> {
     node.levels.iter().map(|(peer, level)| (*peer, *level))
+}
+
+/// Returns the longest start of `group` that the cluster has recorded, in seconds.
+#[must_use]
+pub fn longest_start_s(group: &crate::views::Group) -> Option<u32> {
+    group.longest_start.map(|start| start.seconds)
 }
 
 /// Returns the nodes to which this one has a replication connection.

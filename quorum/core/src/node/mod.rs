@@ -32,6 +32,7 @@ mod foreign;
 mod giving_way;
 mod guards;
 mod health_checks;
+mod hold;
 pub mod internal;
 mod levels;
 mod local_replica;
@@ -154,6 +155,7 @@ pub struct Node {
     /// When the runner last got the situations of its groups.
     situations_at: Instant,
     silences: silences::Silences,
+    hold: Option<hold::HoldTimer>,
     /// A divergence between the quorum disk and a replica, which an operator must resolve.
     contradiction: Option<Contradiction>,
     started: Instant,
@@ -294,6 +296,7 @@ impl Node {
             order_checked_at: None,
             situations_at: Instant::ZERO,
             silences: silences::Silences::default(),
+            hold: None,
             contradiction: None,
             started: now.at,
             membership: Membership::new(cluster, me, life, times, now.at),

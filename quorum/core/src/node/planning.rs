@@ -80,6 +80,7 @@ impl Node {
         }
         self.record_hiccups(now, &mut orders);
         orders.extend(self.record_start_times(now));
+        orders.extend(self.count_hold_down(now));
         let Some(ordering) = self.local_replica.ordering() else {
             return;
         };

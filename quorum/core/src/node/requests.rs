@@ -448,6 +448,7 @@ impl Node {
         consent: Option<Consent>,
     ) {
         let change = Change::from_bytes(&request.change);
+        let change = change.map(|change| super::hold::with_owners_clock(change, now));
         let is_read = !request.everywhere && change.as_ref().is_ok_and(is_read_barrier);
         if is_read && let Some(position) = self.latest_position(now) {
             let answer = Answer::Done {

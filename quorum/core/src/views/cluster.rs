@@ -1,6 +1,7 @@
 //! Cluster-wide settings, and user-defined resource types.
 
 use super::fields::{CLUSTER_FIELDS, TYPE_FIELDS};
+use super::hold::Countdown;
 use super::read::{Broken, Reader};
 use super::{DiskSet, Patience, ProfileChange, ReadResult, key};
 use crate::database::{Database, Effect, Key, Value};
@@ -37,8 +38,11 @@ pub struct Cluster {
     /// or `None` for the default.
     pub promise_s: Option<u32>,
     pub(crate) patience: Patience,
-    /// When the maintenance hold on all groups expires, in milliseconds since 1970.
+    /// When the maintenance hold on all groups expires on the owner's wall clock, in milliseconds
+    /// since 1970.
     pub held_until_ms: Option<u64>,
+    /// The duration that ends the hold in place of that time.
+    pub(crate) hold_countdown: Option<Countdown>,
     /// The pending hand-over of the quorum disk to another node.
     pub hand_over: Option<HandOver>,
     /// The location of the current quorum disk, if it replaced another. Nodes that knew the old
@@ -210,12 +214,12 @@ impl Cluster {
     /// Maximum duration of a cluster-wide hold.
     pub const HOLD_MAX: Duration = Duration::from_hours(7 * 24);
 
-    /// Returns whether the maintenance hold has expired. Setting the clock back by years must not
-    /// extend the hold by years.
+    /// Returns whether a maintenance hold without a countdown has expired. Setting the clock back
+    /// by years must not extend the hold by years.
     pub(crate) fn hold_is_over(&self, wall_ms: u64) -> bool {
         let left = |until: u64| u128::from(until.saturating_sub(wall_ms));
         let is_over = |until| left(until) == 0 || left(until) > Self::HOLD_MAX.as_millis();
-        self.held_until_ms.is_some_and(is_over)
+        self.hold_countdown.is_none() && self.held_until_ms.is_some_and(is_over)
     }
 
     /// Reads the cluster's settings from the database.
@@ -270,6 +274,7 @@ impl Cluster {
             patience: Patience::read(&read)?,
             stopped: read.flag("stopped")?,
             held_until_ms: read.timestamp_ms("held_until_ms")?,
+            hold_countdown: Countdown::read(&read)?,
             hand_over: to.zip(since).map(|(to, since)| HandOver { to, since }),
         })
     }

@@ -31,6 +31,7 @@ mod group;
 mod guest;
 pub(crate) mod guest_parameters;
 pub(crate) mod health_check;
+pub(crate) mod hold;
 mod index;
 mod instances;
 mod labels;

@@ -7,7 +7,8 @@ use crate::base::journal::time_text;
 use quorum_api::admin::Problem;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{GetHistory, GroupHistory, History, Outage, OutagePhase};
-use quorum_core::history::internal::parent_ledger;
+use quorum_core::database::Database;
+use quorum_core::history::internal::{explained_cause, parent_ledger};
 use quorum_core::history::{Entry, Ledger, Precision, Update};
 use quorum_core::level::Level;
 use quorum_core::views::configured_name;
@@ -52,7 +53,7 @@ impl Recorder {
                     ledger.apply(Update::Outage(entry));
                 }
                 let is_down = ledger.entries().len() > finished;
-                groups.push(group_history(name, &ledger, is_down, now_ms));
+                groups.push(group_history(&database, name, &ledger, is_down, now_ms));
                 let parent = configured_name(name);
                 if parent != name && only.as_ref() != Some(name) {
                     let (ledgers, are_down) = instances.entry(parent).or_insert((Vec::new(), true));
@@ -61,7 +62,7 @@ impl Recorder {
                 }
             }
             let parents = instances.into_iter().map(|(name, (ledgers, are_down))| {
-                group_history(name, &parent_ledger(&ledgers), are_down, now_ms)
+                group_history(&database, name, &parent_ledger(&ledgers), are_down, now_ms)
             });
             History::from(Fields::<History> {
                 groups,
@@ -72,7 +73,13 @@ impl Recorder {
 }
 
 /// Describes a ledger. If the group `is_down`, the last entry has not ended.
-fn group_history(name: &str, ledger: &Ledger, is_down: bool, now_ms: u64) -> GroupHistory {
+fn group_history(
+    database: &Database,
+    name: &str,
+    ledger: &Ledger,
+    is_down: bool,
+    now_ms: u64,
+) -> GroupHistory {
     let finished = ledger.entries().len().saturating_sub(is_down.into());
     let (totals, entries) = (ledger.totals(now_ms), ledger.entries().iter().enumerate());
     GroupHistory::from(Fields::<GroupHistory> {
@@ -82,12 +89,12 @@ fn group_history(name: &str, ledger: &Ledger, is_down: bool, now_ms: u64) -> Gro
         outages: totals.outages,
         moves: totals.moves,
         entries: entries
-            .map(|(index, entry)| outage(entry, index >= finished))
+            .map(|(index, entry)| outage(database, entry, index >= finished))
             .collect(),
     })
 }
 
-fn outage(entry: &Entry, ongoing: bool) -> Outage {
+fn outage(database: &Database, entry: &Entry, ongoing: bool) -> Outage {
     let bound = match entry.precision {
         Precision::Exact => None,
         Precision::AtMost => Some("upper"),
@@ -105,7 +112,7 @@ fn outage(entry: &Entry, ongoing: bool) -> Outage {
         ongoing,
         planned: entry.kind.is_planned(),
         kind: entry.kind.name().to_owned(),
-        cause: entry.cause.clone(),
+        cause: explained_cause(database, entry),
         phases: phases.collect(),
     })
 }

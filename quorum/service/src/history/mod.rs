@@ -5,6 +5,7 @@ mod document;
 pub(crate) mod events;
 mod file;
 pub(crate) mod latency;
+mod own_losses;
 
 use crate::base::question::Question;
 use crate::base::schedule::{Part, Topics, Wait};
@@ -14,10 +15,11 @@ use crate::groups::monitors::MonitorEvent;
 use data_encoding::BASE64;
 use file::StateFile;
 use latency::LatencyMeter;
+use own_losses::OwnLosses;
 use quorum_arbiter::host::now;
 use quorum_core::change::Verb;
 use quorum_core::health_check::CheckOutput;
-use quorum_core::history::internal::{self, Scene, Tracker};
+use quorum_core::history::internal::{self, LossCause, Scene, Tracker};
 use quorum_core::history::{ROOT, Update};
 use quorum_core::ids::NodeNumber;
 use quorum_core::internal::Timed;
@@ -61,6 +63,7 @@ pub(crate) struct Recorder {
     tracker: Tracker,
     pub(crate) latency: LatencyMeter,
     file: StateFile,
+    own_losses: OwnLosses,
     /// The updates that the owner has not acknowledged, oldest first.
     queue: Vec<(String, Update)>,
     /// The number of updates in the pending request.
@@ -85,7 +88,9 @@ impl Recorder {
     ) -> io::Result<Self> {
         let file = StateFile::open(state, &seat.cluster)?;
         let mut tracker = Tracker::new(times, lease_end);
-        let stored = file.read().map(|(stored, downtime)| {
+        let stored = file.read();
+        let downtime = stored.as_ref().map(|(_, downtime)| *downtime);
+        let stored = stored.map(|(stored, downtime)| {
             tracker.restore(&scene(seat.number(), node), stored.snapshot, downtime);
             (stored.queue, stored.latencies)
         });
@@ -94,6 +99,7 @@ impl Recorder {
             tracker,
             latency: LatencyMeter::new(latencies),
             file,
+            own_losses: OwnLosses::new(node, seat.number(), downtime),
             queue,
             in_flight: None,
             uninformed: BTreeSet::new(),
@@ -114,7 +120,7 @@ impl Recorder {
     /// part must run.
     pub(crate) fn follow_lease(&mut self, cx: &Context, at: Instant) -> bool {
         internal::follow(&mut self.tracker, &cx.node, at);
-        internal::needs_observation(&self.tracker)
+        self.own_losses.observe(cx, at) || internal::needs_observation(&self.tracker)
     }
 
     /// Records a monitor's event before the node handles it.
@@ -221,6 +227,16 @@ impl Recorder {
         cx.node.ask_for_part(clock(), ServicePart::History, request);
     }
 
+    fn submit_loss_cause(&mut self, cx: &mut Context, at_ms: u64, cause: LossCause) {
+        self.in_flight = Some(0);
+        let node = cx.name_of(cx.me);
+        let reason = format!("{node} reports why it was lost: {}", cause.text());
+        let cause = cause.name().to_owned();
+        let verb = Verb::RecordLossCause { node, at_ms, cause };
+        let request = cx.new_request(verb, "membership".to_owned(), reason, false, None);
+        cx.node.ask_for_part(clock(), ServicePart::History, request);
+    }
+
     /// Stores the final state, or removes it if the machine forgets its cluster.
     pub(crate) fn close(mut self, cx: &Context) {
         let scene = scene(cx.me, &cx.node);
@@ -266,6 +282,11 @@ impl Part for Recorder {
         }
         if !self.queue.is_empty() && self.in_flight.is_none() && wait.has_passed(self.next_submit) {
             self.submit(cx);
+        }
+        if self.in_flight.is_none()
+            && let Some((at_ms, cause)) = self.own_losses.unrecorded.take()
+        {
+            self.submit_loss_cause(cx, at_ms, cause);
         }
         if cx.node.relies_on_rosters() || cx.node.others().any(|peer| !peer.heard) {
             wait.is_due(&mut self.next_vouch, VOUCH_INTERVAL);

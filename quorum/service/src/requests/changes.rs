@@ -13,6 +13,7 @@ use quorum_api::requests::{
 };
 use quorum_core::change::{self, Setting, Verb, code};
 use quorum_core::database::Value;
+use quorum_core::level::Level;
 use quorum_core::views::{Cluster, DiskPlace};
 
 /// Defines a function for each request that has the name and the fields of its verb.
@@ -187,7 +188,7 @@ pub(crate) fn set_config(SetConfig { entries }: SetConfig) -> ParsedChange {
 }
 
 /// Returns the change that puts the cluster on maintenance hold for `for_ms` milliseconds from now.
-pub(crate) fn hold_cluster(HoldCluster { for_ms }: HoldCluster) -> ParsedChange {
+pub(crate) fn hold_cluster(cluster: &Cluster, HoldCluster { for_ms }: HoldCluster) -> ParsedChange {
     let limit = Cluster::HOLD_MAX;
     if for_ms == 0 || u128::from(for_ms) > limit.as_millis() {
         let days = limit.as_secs() / (24 * 3600);
@@ -198,7 +199,11 @@ pub(crate) fn hold_cluster(HoldCluster { for_ms }: HoldCluster) -> ParsedChange 
             "qctl cluster hold --for 1h",
         ));
     }
-    let until_ms = clock().clock.wall_ms + for_ms;
+    let at_ms = clock().clock.wall_ms;
+    if cluster.has_level(Level::SIX) {
+        return Ok((Verb::HoldClusterFor { for_ms, at_ms }, None));
+    }
+    let until_ms = at_ms + for_ms;
     Ok((Verb::HoldCluster { until_ms }, None))
 }
 
@@ -213,7 +218,9 @@ fn managed_key_error(key: &str) -> Option<Problem> {
         "disk" => "qctl cluster disk NEW",
         "level" => "qctl cluster upgrade",
         "stopped" => "qctl cluster stop, or: qctl cluster start",
-        "held_until_ms" => "qctl cluster hold --for 1h, or: qctl cluster unhold",
+        "held_until_ms" | "held_since" | "held_for_ms" => {
+            "qctl cluster hold --for 1h, or: qctl cluster unhold"
+        }
         _ => return None,
     };
     let what = format!("{key} cannot be set directly");

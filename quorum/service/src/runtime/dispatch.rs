@@ -14,7 +14,7 @@ use crate::watchdog::requests as watchdog;
 use crate::{power, roll, secrets};
 use quorum_api::admin::Problem;
 use quorum_api::requests::internal::Kind;
-use quorum_api::requests::{GetConfig, PlanConfig};
+use quorum_api::requests::{FindPeer, GetConfig, PlanConfig};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::change::{Verb, code};
@@ -122,6 +122,11 @@ impl Service {
                     leaving::return_to_cluster(&mut s.cx, &mut s.disks, ask, &request);
                 });
             }),
+            Kind::FindPeer => Local(|s, ask| {
+                ask.parse_and_handle(|ask, request: FindPeer| {
+                    s.links.find_peer(&s.cx, ask, request.address);
+                });
+            }),
             Kind::GiveUpDisks => Local(|s, ask| {
                 ask.parse_and_handle(|ask, request| {
                     s.disks
@@ -215,7 +220,9 @@ impl Service {
             Kind::RemoveNetwork => Change(|_, ask| changes::remove_network(ask.read()?)),
             Kind::StartCluster => Change(|_, ask| changes::start_cluster(ask.read()?)),
             Kind::StopCluster => Change(|_, ask| changes::stop_cluster(ask.read()?)),
-            Kind::HoldCluster => Change(|_, ask| changes::hold_cluster(ask.read()?)),
+            Kind::HoldCluster => {
+                Change(|s, ask| changes::hold_cluster(&s.cx.node.views().cluster, ask.read()?))
+            }
             Kind::UnholdCluster => Change(|_, ask| changes::unhold_cluster(ask.read()?)),
             Kind::AcceptNoAptpl => Change(|_, ask| changes::accept_no_aptpl(ask.read()?)),
             Kind::WantDisk => Change(|_, ask| changes::want_disk(ask.read()?)),

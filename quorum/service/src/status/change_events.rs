@@ -67,6 +67,10 @@ fn change_event(
     {
         return None;
     }
+    // The owner records the remainder of a hold every few minutes.
+    if matches!(effects, [Effect::Set(key, _)] if key.as_str() == "cluster/held_for_ms") {
+        return None;
+    }
     if let Some(text) = hold_text(first) {
         let text = format!("{text} (by {who})");
         return Some(new_event("hold", &["cluster"], text));

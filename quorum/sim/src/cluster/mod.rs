@@ -44,6 +44,7 @@
 //! | what members believe about each other | `peer_views` |
 //! | operator requests | `operators` |
 //! | dangerous commands on cut-off and evicted nodes | `consent_runs` |
+//! | changed addresses and missing networks | `address_runs` |
 //! | the fault model | `faults` |
 //! | writes that fail while reservation commands pass | `write_faults` |
 //! | rot, medium errors and short writes in a log | `log_damage` |
@@ -68,9 +69,11 @@
 //! fault loses them.
 
 mod absence_runs;
+mod address_runs;
 mod arbiter;
 mod cables;
 pub mod checkers;
+mod clock_runs;
 mod consent_runs;
 mod contender;
 mod counts;
@@ -135,6 +138,8 @@ mod writer;
 
 /// Items for this project's tests. They may change in any release.
 pub mod internal {
+    pub use super::address_runs::run_with_address_changes;
+    pub use super::clock_runs::run_with_clock_steps;
     pub use super::consent_runs::run_with_dangerous_command;
     pub use super::data_disks::{Mistake, run_with_data_disks, run_with_faulty_steps};
     pub use super::forecasts::{

@@ -76,6 +76,8 @@ pub struct World {
     pub(super) absence_guards: AbsenceGuards,
     /// How far the wall clocks of all hosts have been set forward.
     pub(super) ahead: Duration,
+    /// The error of each host's wall clock in minutes, if it has been stepped.
+    pub(super) clock_errors: BTreeMap<u8, i64>,
     pub(super) hosts: BTreeMap<u8, Host>,
     /// The initial quorum disk, followed by the disks that were requested later.
     pub(super) disks: Vec<QuorumDisk>,
@@ -197,6 +199,7 @@ impl World {
             node_limit: clocks.len().max(NODES_MAX),
             absence_guards: AbsenceGuards::ALL_ON,
             ahead: Duration::ZERO,
+            clock_errors: BTreeMap::new(),
             hosts,
             disks: vec![disk],
             #[cfg(feature = "script")]
@@ -266,7 +269,19 @@ impl World {
     pub(super) fn time(&self, number: u8) -> Now {
         Now {
             at: self.local_time(number),
-            clock: self.wall_clock(),
+            clock: self.wall_clock_of(number),
+        }
+    }
+
+    fn wall_clock_of(&self, number: u8) -> placement::Clock {
+        let right = self.wall_clock();
+        let Some(&minutes) = self.clock_errors.get(&number) else {
+            return right;
+        };
+        let minute = (i64::from(right.minute) + minutes).rem_euclid(24 * 60);
+        placement::Clock {
+            wall_ms: right.wall_ms.saturating_add_signed(minutes * 60_000),
+            minute: u16::try_from(minute).unwrap_or(0),
         }
     }
 

@@ -24,6 +24,7 @@
 //! * `crash N`: N's service exits.
 //! * `start N [older|empty]`: N's service starts from its file, an older one, or none.
 //! * `stall N D`: N's service stalls for D.
+//! * `clock N ahead|behind D`: from now on, N's wall clock is wrong by D, in whole minutes.
 //! * `host-hangs N`, `host-wakes N`: N's kernel hangs with unwritten data, or continues.
 //! * `host-pauses N`: N stops together with its clock, until `host-wakes N`.
 //! * `reboot-hangs N D`: N hangs in `reboot -f`, with `RebootWatchdogSec=D`.
@@ -289,6 +290,11 @@ impl Script {
             "crash" => nodes?.into_iter().for_each(|node| world.stop_service(node)),
             "start" => start(world, place(0)?, words.at(1).ok())?,
             "stall" => world.stall(place(0)?, typed::span(words.at(1)?)?),
+            "clock" => {
+                let minutes = (typed::span(words.at(2)?)?.as_secs() / 60).cast_signed();
+                let sign = if words.at(1)? == "behind" { -1 } else { 1 };
+                world.clock_errors.insert(place(0)?, sign * minutes);
+            }
             "roll" => return World::run_roll_command(world, |world| world, World::run, words),
             "hosted" => world.create_named_hosted_disks(words.at(0) == Ok("witness")),
             "profile" => return profiles::run(world, on, words),
