@@ -229,10 +229,10 @@ pub(super) fn ensure_visible_to_members(
     Err(Failure::new(
         Exit::Unsafe,
         format!(
-            "{} cannot see {name}: {why}. Nothing was changed",
+            "{} did not find {name}: {why}. Nothing was changed",
             nodes.join(" and ")
         ),
-        format!("qctl disk list   (on {node}); attach the disk there, then try again"),
+        format!("qctl disk list   (on {node}); attach the disk if it is missing, then try again"),
     ))
 }
 

@@ -7,7 +7,8 @@ use qctl_toolkit::common::output::DETAIL_STYLE;
 use qctl_toolkit::common::screen::Screen;
 use qctl_toolkit::common::table::{Table, styled};
 use quorum::service::node::{Group, Status};
-use quorum::service::requests::{FailedOutput, GetOutput};
+use quorum::service::requests::{FailedOutput, GetHistory, GetOutput};
+use quorum_core::history::Kind;
 use quorum_core::kinds::TypeFacts;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -36,6 +37,18 @@ fn has_failed(group: &Group) -> bool {
         .any(|one| TypeFacts::of(&one.kind).takes_health_check());
     let is_wrong = group.state == "failed" || super::failed_resource_name(group).is_some();
     has_output && group.wanted && (is_wrong || super::has_failing_check(group))
+}
+
+/// Returns whether the group's last unplanned outage came after `output`, and had another cause.
+fn is_superseded(host: &Host, output: &FailedOutput) -> bool {
+    let mut request = GetHistory::default();
+    request.group = Some(output.group.clone());
+    host.ask(&request, QUERY_TIMEOUT).is_ok_and(|history| {
+        let entries = history.groups.iter().flat_map(|group| &group.entries);
+        let last = entries.rev().find(|entry| !entry.planned);
+        // Both times are RFC 3339 in UTC, which sorts as text.
+        last.is_some_and(|last| last.kind != Kind::Failure.name() && last.start > output.time)
+    })
 }
 
 /// Returns the groups whose commands may have failed, each with its reason. The captured output
@@ -71,7 +84,8 @@ impl CapturedOutput {
     }
 
     /// Fetches the output of the latest failures of the named groups and resources, even if they
-    /// are running again.
+    /// are running again. Output that predates a group's last outage is shown only for a resource
+    /// that is named itself.
     pub(super) fn fetch_for_names(host: &Host, status: &Status, names: &[&str]) -> Self {
         let is_named = |group: &str, resource: &str| {
             names.contains(&group) || names.contains(&format!("{group}.{resource}").as_str())
@@ -89,6 +103,12 @@ impl CapturedOutput {
         let mut printed = Self::fetch(host, &groups);
         let outputs = &mut printed.outputs;
         outputs.retain(|output| is_named(&output.group, &output.resource));
+        outputs.retain(|output| {
+            let is_failing = |group: &&Group| group.name == output.group && has_failed(group);
+            names.contains(&format!("{}.{}", output.group, output.resource).as_str())
+                || groups.iter().any(is_failing)
+                || !is_superseded(host, output)
+        });
         printed
     }
 

@@ -72,10 +72,7 @@ fn an_idle_owner_whose_large_writes_fail_gives_way() {
     until("b to own the disk", || {
         (world.run("a", &["status"]).document["owner"] == "b").then_some(())
     });
-    crate::fixtures::path_health::until_all_report(
-        &world,
-        "a cannot write the log on the quorum disk",
-    );
+    crate::fixtures::path_health::until_all_report(&world, "write the log on the quorum disk");
     world.create_workload("a", "db").done();
     assert_eq!(world.wait_for_active_instance("web"), instance);
 }

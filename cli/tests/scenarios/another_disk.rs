@@ -40,7 +40,7 @@ fn a_disk_that_a_member_does_not_see_is_refused_with_its_name() {
                 (world.run("a", &["status"]).code == 0).then_some(())
             });
             let refused = world.run("a", &["cluster", "disk", &new.disk]);
-            refused.refused(107, "b cannot see");
+            refused.refused(107, "b did not find");
         },
     );
 }

@@ -28,6 +28,8 @@ const LOST_TERM_LEASES: u32 = 6;
 pub(super) struct Obstacles {
     /// Since when the attempts on a single disk have failed, and the last reason.
     failure: Option<(Instant, String)>,
+    /// The node whose defence was that reason.
+    defender: Option<String>,
     /// Whether an arbiter has refused to register since this node last held the disk.
     cannot_register: bool,
     holds: bool,
@@ -39,7 +41,7 @@ pub(super) struct Obstacles {
 impl Obstacles {
     fn fail(&mut self, why: String) {
         let since = self.failure.take().map_or_else(now, |(since, _)| since);
-        self.failure = Some((since, why));
+        (self.failure, self.defender) = (Some((since, why)), None);
     }
 
     pub(super) fn on_term_began(&mut self) {
@@ -70,10 +72,13 @@ impl Obstacles {
             self.fail(refused.to_string());
         } else if let SlotEvent::Event(Event::Lost { holder, .. }) = event {
             let parts = holder.and_then(|held| KeyParts::decode(held.key?));
-            self.fail(match parts.filter(|parts| parts.node != cx.me) {
-                Some(parts) => format!("{} still defends it", cx.name_of(parts.node)),
+            let peer = parts.map(|parts| parts.node).filter(|node| *node != cx.me);
+            let defender = peer.map(|node| cx.name_of(node));
+            self.fail(match &defender {
+                Some(name) => format!("{name} still defends it"),
                 None => "it does not respond, or another node holds it".to_owned(),
             });
+            self.defender = defender;
         }
     }
 }
@@ -121,7 +126,10 @@ impl Disks {
             .failure
             .as_ref()
             .filter(|(since, _)| wait.has_passed(*since + cx.times.turn()));
-        let waits = lasting.map(|(_, why)| Fault::Waits { why: why.clone() });
+        let waits = lasting.map(|(_, why)| Fault::Waits {
+            why: why.clone(),
+            defender: obstacles.defender.clone(),
+        });
         let faults = [
             is_twin.then_some(Fault::IsTwin).or(waits),
             (!wait.has_passed(obstacles.has_twin_until)).then_some(Fault::HasTwin),

@@ -73,9 +73,17 @@ pub(crate) fn finish_visibility_query(cx: &Context, ask: Ask, outcome: Outcome) 
     });
     let unseen = finished.answers.into_iter();
     let unseen = unseen.filter_map(|(node, why)| Some((node, why?)));
+    let members = cx.members();
     let unresponsive = finished.unresponsive.into_iter().map(|node| {
-        let why = "the node is unreachable or runs an older version of qctl";
-        (node, why.to_owned())
+        let why = if node == cx.me || members.contains(&node) {
+            let seconds = REPLY_TIMEOUT.as_secs();
+            format!(
+                "no result within {seconds} s; the node may be overloaded, or the disk may hang"
+            )
+        } else {
+            "the node has become unreachable".to_owned()
+        };
+        (node, why)
     });
     let unseen = unseen.chain(unresponsive);
     let unseen: BTreeMap<String, String> =

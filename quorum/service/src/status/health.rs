@@ -40,7 +40,10 @@ impl Assessment {
     ) -> Self {
         // A group that was down when this node left may run by now, unless no other node remains.
         let remains = |one: &NodeStatus| !one.document.leaving && one.state != NodeState::Offline;
-        if conditions.iter().any(|one| one.kind == Kind::HasLeft) && nodes.iter().any(remains) {
+        let has_left = conditions.iter().any(|one| one.kind == Kind::HasLeft);
+        // Nor does this node know what an owner runs from which it is cut off.
+        let is_cut_off = |one: &Condition| one.kind == Kind::NoOwner && one.defender().is_some();
+        if has_left && nodes.iter().any(remains) || conditions.iter().any(is_cut_off) {
             let doubt = |one: Condition| match one.severity {
                 Severity::Down => one.unknown(),
                 Severity::Degraded | Severity::Warning => one,

@@ -12,7 +12,7 @@ use quorum_api::documents::{Disk, Fate, Hold, Plan, Status};
 use quorum_core::Instant;
 use quorum_core::internal::Severity;
 use quorum_core::membership::Role;
-use quorum_core::node::internal::Reporting;
+use quorum_core::node::internal::{Reporting, hold_left};
 use quorum_core::node::{Node, Now};
 use quorum_core::placement::internal::Facts;
 use quorum_core::placement::{Votes, WhatIf};
@@ -132,7 +132,7 @@ fn common_conditions(
     let mut found = Vec::from_iter(crate::membership::profile::condition(node, now.at));
     found.extend(lost_quorum(node, votes).filter(|_| !has_owner));
     found.extend_from_slice(&evidence.conditions);
-    found.extend(own_membership(node, status, now));
+    found.extend(own_membership(node, status, now, &evidence.conditions));
     found.extend(machine_conditions(
         node,
         status,
@@ -174,7 +174,7 @@ fn outline(node: &Node, seat: &Seat, now: Now, evidence: &Evidence) -> Status {
         groups: Vec::new(),
         hold: cluster.held_until_ms.map(|until| Hold {
             until: time_text(until),
-            left_ms: until.saturating_sub(now.clock.wall_ms),
+            left_ms: hold_left(node, now).map_or(0, ms),
         }),
     }
 }
@@ -194,7 +194,12 @@ fn lost_quorum(node: &Node, votes: &Votes) -> Option<Condition> {
 }
 
 /// Returns a condition unless this node is a member that has caught up.
-fn own_membership(node: &Node, status: &Status, now: Now) -> Option<Condition> {
+fn own_membership(
+    node: &Node,
+    status: &Status,
+    now: Now,
+    known: &[Condition],
+) -> Option<Condition> {
     if node.has_left() {
         let cluster = status.cluster.clone();
         return Some(NodeDetails::HasLeft { cluster }.about(&status.seen_by));
@@ -204,7 +209,15 @@ fn own_membership(node: &Node, status: &Status, now: Now) -> Option<Condition> {
         return is_behind.then(|| NodeDetails::Behind.about(&status.seen_by));
     }
     let groups_continue = node.lease().runs(now.at);
-    let condition = ClusterDetails::NoOwner { groups_continue }.into_condition();
+    let mut own = known
+        .iter()
+        .filter(|one| one.subject.name() == status.seen_by);
+    let defender = own.find_map(Condition::defender).map(str::to_owned);
+    let condition = ClusterDetails::NoOwner {
+        groups_continue,
+        defender,
+    }
+    .into_condition();
     Some(if groups_continue {
         condition.at_most(Severity::Degraded)
     } else {

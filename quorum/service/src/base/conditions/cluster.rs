@@ -14,6 +14,9 @@ pub(crate) enum ClusterDetails {
     NoMajority,
     NoOwner {
         groups_continue: bool,
+        /// The node that defends the disk, but does not respond to this one.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        defender: Option<String>,
     },
     NoSuccessor {
         owner: String,
@@ -113,7 +116,16 @@ impl ClusterDetails {
             Self::NoMajority => {
                 String::from("no quorum: no node holds a majority of the quorum disks")
             }
-            Self::NoOwner { groups_continue } => format!(
+            Self::NoOwner {
+                defender: Some(owner),
+                ..
+            } => format!(
+                "this node is cut off from {owner}, which owns the quorum disk and may be running \
+                 the groups"
+            ),
+            Self::NoOwner {
+                groups_continue, ..
+            } => format!(
                 "nobody owns the quorum disk{}",
                 if *groups_continue {
                     "; running groups continue"

@@ -119,6 +119,20 @@ impl Condition {
         )
     }
 
+    /// Returns the node that defends the quorum disk against this condition's subject.
+    pub(crate) fn defender(&self) -> Option<&str> {
+        if let Details::Cluster(ClusterDetails::NoOwner { defender, .. })
+        | Details::Reported(NodeFault::Contention(reported::contention::Fault::Waits {
+            defender,
+            ..
+        })) = &self.details
+        {
+            defender.as_deref()
+        } else {
+            None
+        }
+    }
+
     /// Returns what distinguishes this condition from others of the same kind and subject.
     pub(crate) fn object(&self) -> String {
         match &self.details {

@@ -100,7 +100,11 @@ impl DiskHealth {
                 PathMonitor::start(cx.probes.expect(Probe::QuorumPaths, Some(&place.wwid)))
             });
             let expects_refusal = is_shut_out && set.is_none_or(|set| set.is_voter(&place.wwid));
-            let symptoms = monitor.poll(wait, || {
+            let (patience, is_proved) = (
+                cx.times.arbitration.self_stop,
+                is_proved(disks, &place.wwid),
+            );
+            let symptoms = monitor.poll(wait, patience, is_proved, || {
                 (disks.finder(cx), place.clone(), attentions, expects_refusal)
             });
             faults.extend(symptoms.into_iter().map(|symptom| Fault {
@@ -111,6 +115,15 @@ impl DiskHealth {
         }
         faults
     }
+}
+
+/// Returns whether this node has a current proof that it owns the disk.
+fn is_proved(disks: &Disks, wwid: &str) -> bool {
+    disks.slots.values().any(|slot| {
+        let ownership = slot.ownership.as_ref();
+        ownership.is_some_and(|one| now() < one.proved_until())
+            && slot.contender.wwid().as_deref() == Some(wwid)
+    })
 }
 
 fn unregistered_paths(disks: &Disks) -> impl Iterator<Item = Fault> {

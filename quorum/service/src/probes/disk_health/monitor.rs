@@ -14,16 +14,24 @@ use scsi::disk::internal::{Attentions, PathProbe};
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
-/// Interval between probes, and the time that a path has to respond.
+/// Interval between probes, and the least time that a path has to respond.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The flag says whether another node's SCSI-2 reservation must refuse this one.
 type Order = (Finder, DiskPlace, Attentions, bool);
 
+/// The result of one probe.
+#[derive(Default)]
+struct Found {
+    symptoms: Vec<Symptom>,
+    /// Whether the symptoms say that no path responds at all.
+    is_silent: bool,
+}
+
 /// The handle on the thread, which exits when this is dropped.
 pub(super) struct PathMonitor {
-    orders: Sender<Order>,
-    results: Results<Option<Vec<Symptom>>>,
+    orders: Sender<(Order, Duration)>,
+    results: Results<Option<Found>>,
     evidence: Evidence,
     next_probe: Instant,
     is_running: bool,
@@ -32,15 +40,18 @@ pub(super) struct PathMonitor {
 
 impl PathMonitor {
     pub(super) fn start(evidence: Evidence) -> Self {
-        let ((orders, inbox), results) = (channel::<Order>(), Results::default());
+        let ((orders, inbox), results) = (channel::<(Order, Duration)>(), Results::default());
         let outbox = results.sender();
         let serve = move || {
             let mut prober = Prober::default();
             let mut exclusion = ExclusionTest::default();
-            for (finder, place, attentions, expects_refusal) in inbox {
+            for ((finder, place, attentions, expects_refusal), timeout) in inbox {
                 let admitted = exclusion.run(&finder, &place, expects_refusal);
-                let symptoms = prober.run(&finder, &place, attentions);
-                outbox.send(symptoms.map(|found| found.into_iter().chain(admitted).collect()));
+                let mut found = prober.run(&finder, &place, attentions, timeout);
+                if let Some(found) = &mut found {
+                    found.symptoms.extend(admitted);
+                }
+                outbox.send(found);
             }
         };
         // Without a thread, the first probe becomes overdue.
@@ -59,24 +70,30 @@ impl PathMonitor {
         }
     }
 
-    /// Orders a probe if one is due, and returns the last faults.
+    /// Orders a probe if one is due, and returns the last faults. `patience` is how long an owner
+    /// waits for the disk, and `is_proved` whether this node's reservation checks on it succeed.
     pub(super) fn poll(
         &mut self,
         wait: &mut Wait<'_>,
+        patience: Duration,
+        is_proved: bool,
         order: impl FnOnce() -> Order,
     ) -> Vec<Symptom> {
-        if let Some(symptoms) = self.results.take_last(wait) {
+        let timeout = PROBE_INTERVAL.max(patience);
+        if let Some(found) = self.results.take_last(wait) {
             self.is_running = false;
-            match symptoms {
-                Some(symptoms) => {
-                    self.symptoms = symptoms;
-                    self.evidence.renew(PROBE_INTERVAL);
+            match found {
+                // Some path does respond, so the probe was starved. Its evidence runs out.
+                Some(found) if found.is_silent && is_proved => self.symptoms.clear(),
+                Some(found) => {
+                    self.symptoms = found.symptoms;
+                    self.evidence.renew(timeout);
                 }
                 None => self.evidence.expire(),
             }
         }
         if !self.is_running && wait.is_due(&mut self.next_probe, PROBE_INTERVAL) {
-            drop(self.orders.send(order()));
+            drop(self.orders.send((order(), timeout)));
             self.is_running = true;
         }
         self.symptoms.clone()
@@ -102,16 +119,18 @@ impl Prober {
         finder: &Finder,
         place: &DiskPlace,
         attentions: Attentions,
-    ) -> Option<Vec<Symptom>> {
+        timeout: Duration,
+    ) -> Option<Found> {
         self.locate(finder, place)?;
         let Some(probe) = &mut self.probe else {
-            return Some(Vec::new());
+            return Some(Found::default());
         };
-        let states = probe.run(attentions, PROBE_INTERVAL);
+        let states = probe.run(attentions, timeout);
         if states.is_empty() {
             self.names.clear();
         }
         let mut symptoms = self.verdict.update(&states);
+        let is_silent = super::verdict::is_silence(&states, &symptoms);
         if !probe.has_fixed_paths() {
             let new = || KnownPaths::new(&finder.seat_disk().state_dir, &place.wwid);
             symptoms.extend(
@@ -120,7 +139,10 @@ impl Prober {
                     .update(states.into_keys().collect()),
             );
         }
-        Some(symptoms)
+        Some(Found {
+            symptoms,
+            is_silent,
+        })
     }
 
     /// Points the probe at the disk's present name. Returns `None` if the disk cannot be found.

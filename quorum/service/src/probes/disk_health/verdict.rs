@@ -40,6 +40,12 @@ impl Verdict {
     }
 }
 
+/// Returns whether the `lasting` symptoms say that the disk has paths, and that none responds.
+pub(super) fn is_silence(states: &BTreeMap<String, PathState>, lasting: &[Symptom]) -> bool {
+    let is_lost = |state: &PathState| matches!(state, PathState::Lost(_));
+    !states.is_empty() && states.values().all(is_lost) && lasting.contains(&Symptom::NoActivePath)
+}
+
 /// Returns what is wrong now, each with the number of probes after which it is a fault.
 fn symptoms(states: &BTreeMap<String, PathState>) -> Vec<(Symptom, u32)> {
     let mut found = Vec::new();
@@ -79,6 +85,20 @@ mod tests {
             let mut verdict = Verdict::default();
             let first = (1..100).find(|_| !verdict.update(&states).is_empty());
             assert_eq!(first, expected, "{states:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_lasting_loss_of_all_paths_is_silence() {
+        let lost = || PathState::Lost("it does not respond".to_owned());
+        for (states, expected) in [
+            (states(lost(), lost()), [false, true]),
+            (states(lost(), Standby), [false, false]),
+            (BTreeMap::new(), [false, false]),
+        ] {
+            let mut verdict = Verdict::default();
+            let found = [(); 2].map(|()| is_silence(&states, &verdict.update(&states)));
+            assert_eq!(found, expected, "{states:?}");
         }
     }
 

@@ -112,7 +112,7 @@ impl Timing {
         } else if fit == Fit::Marginal && self.is_read_explained_by_latency() {
             (true, format!("{estimate}: {measured}"), Some(advice))
         } else if self.unfinished || takeover > Self::default().estimate_takeover(times) * 2 {
-            let narrow = "use a faster link to that disk; a witness must also run the same version as the nodes";
+            let narrow = "check the MTU of the path to that disk, or use a faster link; a witness must also run the same version as the nodes";
             (
                 false,
                 format!("{estimate}: {measured}"),

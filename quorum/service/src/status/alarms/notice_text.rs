@@ -3,7 +3,7 @@
 use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
 use quorum_core::alarms::internal::{Cause, Notice, Step, Symptom};
-use quorum_core::internal::Severity;
+use quorum_core::internal::{Kind, Severity};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -55,9 +55,11 @@ fn text(notice: &Notice, me: &str) -> String {
     }
     let is_down = notice.began.iter().any(|one| one.is_down);
     let has_worsened = notice.began.is_empty() && notice.ended.is_empty();
+    let mut resolved = notice.ended.clone();
+    resolved.retain(|one| !has_become_outage(notice, one));
     let lists = [
         (if is_down { "DOWN" } else { "Degraded" }, &notice.began),
-        ("Resolved", &notice.ended),
+        ("Resolved", &resolved),
         (
             if has_worsened { "DOWN" } else { "Still" },
             &notice.remaining,
@@ -74,6 +76,17 @@ fn text(notice: &Notice, me: &str) -> String {
     parts.join(". ")
 }
 
+/// Returns whether a resource's fault has ended only because its whole group is down now.
+fn has_become_outage(notice: &Notice, ended: &Symptom) -> bool {
+    let is_among =
+        |one: &Symptom, kinds: [Kind; 2]| kinds.iter().any(|kind| kind.name() == one.kind);
+    let mut present = notice.began.iter().chain(&notice.remaining);
+    is_among(ended, [Kind::CheckFailing, Kind::ResourceFailed])
+        && present.any(|one| {
+            one.subject == ended.subject && is_among(one, [Kind::GroupDown, Kind::InstanceDown])
+        })
+}
+
 fn spell(symptoms: &[Symptom]) -> String {
     let spelled = symptoms.iter().take(SPELLED_MAX);
     let text = Vec::from_iter(spelled.map(|one| one.text.as_str())).join("; ");
@@ -87,6 +100,30 @@ fn spell(symptoms: &[Symptom]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_check_is_not_resolved_by_an_outage_of_its_group() {
+        let symptom = |kind: Kind, group: &str| Symptom {
+            kind: kind.name().to_owned(),
+            subject: group.to_owned(),
+            object: String::new(),
+            machine: None,
+            is_down: kind == Kind::GroupDown,
+            is_planned: false,
+            text: format!("{group} {}", kind.name()),
+        };
+        let notice = Notice {
+            cause: Cause::Groups,
+            began: vec![symptom(Kind::GroupDown, "web")],
+            ended: vec![
+                symptom(Kind::CheckFailing, "web"),
+                symptom(Kind::CheckFailing, "db"),
+            ],
+            remaining: Vec::new(),
+        };
+        let expected = "DOWN: web group-down. Resolved: db check-failing. Run qctl status on a";
+        assert_eq!(text(&notice, "a"), expected);
+    }
 
     #[test]
     fn a_regained_quorum_does_not_claim_that_all_nodes_are_back() {

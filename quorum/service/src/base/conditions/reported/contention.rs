@@ -13,6 +13,9 @@ pub(crate) enum Fault {
     /// The node's attempts to take the disk keep failing.
     Waits {
         why: String,
+        /// The node that has defended the disk against the last attempt.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        defender: Option<String>,
     },
     /// The node must not register, because of this source of writes.
     OldWrites {
@@ -53,7 +56,7 @@ impl Describe for Fault {
 
     fn describe(&self, node: &str) -> String {
         match self {
-            Self::Waits { why } => format!("{node} cannot take the quorum disk: {why}"),
+            Self::Waits { why, .. } => format!("{node} cannot take the quorum disk: {why}"),
             Self::OldWrites { writer } => format!(
                 "{node} does not contend for the quorum disk until its old writes have ended: \
                  {writer}"
@@ -74,6 +77,12 @@ impl Describe for Fault {
 
     fn next_step(&self, node: &str) -> String {
         match self {
+            Self::Waits {
+                defender: Some(owner),
+                ..
+            } => {
+                format!("check the network between {node} and {owner} in both directions")
+            }
             Self::Waits { .. } => format!("inspect it with `qctl disk show` on {node}"),
             Self::OldWrites { .. } => format!(
                 "if this lasts, end that use of the disk; {}",
