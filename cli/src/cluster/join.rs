@@ -131,8 +131,9 @@ impl Join {
                 MembershipState::Isolated(why) => kept = Some((seat, why)),
             }
         }
+        let host = self.host.clone();
         let joined = self.join(context, &token, kept);
-        if let Some(former) = former {
+        if let Some(former) = former.filter(|former| !former.is_rejoined(&host)) {
             former.restore_or_forget(context);
         }
         joined
@@ -306,8 +307,8 @@ impl Join {
         let known = known.filter(|disk| DiskName::parse(disk).is_none());
         let known = known.filter(|disk| disk_warning(context, disk, &admission.wwid).is_none());
         let wwid = admission.wwid.clone();
-        // Warn only when the second node joins. When a third joins, the quorum set is about to grow
-        // to three disks.
+        // Warn only when the second node joins. With a third, or with a witness, the quorum set is
+        // about to grow to three disks.
         let is_second = admission.nodes.len() == 1;
         let named = DiskNames::read(&places.state)
             .unwrap_or_default()
@@ -335,11 +336,16 @@ impl Join {
             .and_then(|()| wait_for_membership(context, &self.host))
             .map_err(|failure| self.with_no_disk_reminder(failure, &seat.own_name))?;
         self.apply_no_disk(&seat.own_name)?;
+        let lacks_witness = || {
+            self.host
+                .config("witnesses")
+                .is_ok_and(|keys| keys.is_empty())
+        };
         context.output.report(&JoinReport {
             seat,
             changed: true,
             key,
-            sole_voter: sole_voter(&self.host).filter(|_| is_second),
+            sole_voter: sole_voter(&self.host).filter(|_| is_second && lacks_witness()),
         })?;
         Ok(Exit::Done)
     }

@@ -5,6 +5,7 @@ use quorum::service::admin::possible_name;
 use quorum::service::comms;
 use quorum::service::node::Seat;
 use quorum_core::database::Key;
+use quorum_net::listen::is_missing;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
 /// This node's name and listen addresses.
@@ -125,15 +126,44 @@ pub(crate) fn parse_address(text: &str) -> Result<SocketAddr, Failure> {
     crate::network::resolve::socket_address(text, comms::PORT)
 }
 
-/// Finds a configured listen address that is no longer assigned to this machine. Returns it
-/// together with the machine's current addresses.
-pub(crate) fn lost_address(seat: &Seat) -> Option<(IpAddr, Vec<IpAddr>)> {
-    let is_lost = |address: &&SocketAddr| {
-        let bound = UdpSocket::bind((address.ip(), 0));
-        bound.is_err_and(|why| why.kind() == std::io::ErrorKind::AddrNotAvailable)
+/// Fails if this machine has none of its configured addresses. One is enough for the service.
+pub(crate) fn require_own_address(seat: &Seat) -> Result<(), Failure> {
+    if seat.listen.iter().any(|one| !is_missing(*one)) {
+        return Ok(());
+    }
+    let lost = Vec::from_iter(seat.listen.iter().map(|one| one.ip().to_string())).join(" or ");
+    let message = format!(
+        "this machine no longer has the address {lost}, which the other nodes use to reach it"
+    );
+    let guessed = likely_replacements(&seat.listen, host_addresses());
+    let next = if guessed.is_empty() {
+        "configure an address, then run: qctl cluster start --address ADDRESS".to_owned()
+    } else {
+        format!(
+            "qctl cluster start --address {}",
+            guessed.join(" --address ")
+        )
     };
-    let lost = seat.listen.iter().find(is_lost)?;
-    Some((lost.ip(), host_addresses()))
+    Err(Failure::new(Exit::CannotOpen, message, next))
+}
+
+/// Returns the most similar of the host's addresses for each lost one, with the same port.
+fn likely_replacements(lost: &[SocketAddr], mut present: Vec<IpAddr>) -> Vec<String> {
+    let bits = |ip: IpAddr| match ip {
+        IpAddr::V4(ip) => ip.to_ipv6_mapped().to_bits(),
+        IpAddr::V6(ip) => ip.to_bits(),
+    };
+    let replacements = lost.iter().filter_map(|old| {
+        let distance = |ip: &IpAddr| bits(*ip) ^ bits(old.ip());
+        let new = present.iter().copied().min_by_key(distance)?;
+        present.retain(|ip| *ip != new);
+        Some(if old.port() == comms::PORT {
+            new.to_string()
+        } else {
+            SocketAddr::new(new, old.port()).to_string()
+        })
+    });
+    replacements.collect()
 }
 
 /// Checks that a service can listen on `addresses`. Each address needs two ports: the given port

@@ -59,6 +59,7 @@ pub(crate) fn membership_state(
     let places = host.places();
     let former = FormerCluster {
         cluster: seat.name.clone(),
+        id: seat.cluster.clone(),
         aside: SetAside::record_existing(&places).map_err(|why| unreadable_seat_error(&why))?,
     };
     if !service::is_running(host) {
@@ -158,14 +159,20 @@ pub(crate) const LEAVE_HINT: &str = "qctl status; to leave the cluster: qctl nod
 /// rejoin the same one.
 pub(crate) struct FormerCluster {
     cluster: String,
+    id: String,
     aside: SetAside,
 }
 
 impl FormerCluster {
+    /// Returns whether the machine has a membership record for this cluster again.
+    pub(crate) fn is_rejoined(&self, host: &Host) -> bool {
+        read_seat(host).is_ok_and(|seat| seat.is_some_and(|seat| seat.cluster == self.id))
+    }
+
     /// Restores the old membership record if the machine did not get a new record. Reports whether
     /// the machine is still a node of the old cluster.
     pub(crate) fn restore_or_forget(self, context: &mut Context) {
-        let Self { cluster, aside } = self;
+        let Self { cluster, aside, .. } = self;
         context.output.message(&match aside.take_back() {
             Ok(true) => format!(
                 "this machine is still a node of {cluster}. To rejoin: qctl cluster start"

@@ -17,7 +17,7 @@ use crate::client::host::Host;
 use crate::status;
 use crate::status::upgrade_notes::ReportWithUpgradeNotes;
 use labels::ReportWithLabels;
-use listen::{lost_address, parse_address};
+use listen::parse_address;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use quorum::service::requests::{
@@ -265,12 +265,15 @@ fn set_name_or_addresses(
     if let Some(name) = &settings.name {
         seat.own_name.clone_from(name);
     }
+    let is_unavailable = |one: &std::net::SocketAddr| {
+        quorum_net::listen::is_missing(*one) && !seat.listen.contains(one)
+    };
+    let can_listen = !settings.addresses.iter().any(is_unavailable);
     if !settings.addresses.is_empty() {
         seat.listen.clone_from(&settings.addresses);
     }
-    // Wait only if the machine has all its configured addresses. Otherwise the service does not
-    // restart.
-    if lost_address(&seat).is_none() {
+    // Wait only if the machine has all its new addresses. Otherwise the service does not restart.
+    if can_listen {
         local_seat::wait_for_restart(&change.host, &seat);
     }
     context.output.report(&Outcome(changed))?;

@@ -227,7 +227,7 @@ fn narrowed_steps(findings: &Findings) -> Vec<String> {
     let narrowed = BTreeSet::from_iter(narrowed);
     let steps = narrowed.into_iter().take(GROUPS_MAX).flat_map(|(group, only)| {
         [
-            format!("qctl group set {group} only={only},NODE   (undoes what the eviction did to its failover)"),
+            format!("qctl group set {group} only={only},NODE   (an eviction has left it one node; this adds another)"),
             format!("qctl group set {group} only={only}   (confirms that it needs no failover)"),
         ]
     });

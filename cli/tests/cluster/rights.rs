@@ -125,6 +125,7 @@ const RIGHTS: [(Need, &[&str]); 4] = [
             "POST /cluster/return",
             "POST /cluster/alone",
             "POST /cluster/seat",
+            "POST /cluster/peer",
             "GET /access",
             "GET /secrets",
             "POST /secrets/{name}/set",

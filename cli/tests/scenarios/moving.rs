@@ -116,3 +116,53 @@ fn a_node_gets_another_name_and_address_while_its_group_runs() {
     assert_eq!(moved["result"], "web is online on a");
     world.run("b", &["group", "move", "web", "web2"]).done();
 }
+
+/// Returns the host's loopback address with another port, at which no other host listens.
+fn new_address(world: &World, host: &str) -> String {
+    world.address(host).replace(":47000", ":47010")
+}
+
+fn until_all_are_healthy(world: &World, hosts: &[&str]) {
+    for host in hosts {
+        until("a healthy cluster", || {
+            (world.run(host, &["status"]).code == 0).then_some(())
+        });
+    }
+}
+
+#[test]
+fn a_node_that_was_off_finds_its_peer_at_a_new_address() {
+    let world = World::cluster(&["a", "b"]);
+    world.until_stored("b");
+    world.kill_host("b");
+    let address = new_address(&world, "a");
+    let set = format!("node set a address={address}");
+    world.run_line("a", &set).done();
+    let _service = world.serve("b");
+    until("b to catch up", || {
+        let listed = world.run_line("b", "config get nodes/a/addresses");
+        (listed.document["values"]["nodes/a/addresses"] == address).then_some(())
+    });
+    world.run_line("b", "config set apps/x=1").done();
+    until_all_are_healthy(&world, &["a", "b"]);
+}
+
+#[test]
+fn one_named_peer_is_enough_after_all_nodes_have_moved() {
+    let hosts = ["a", "b", "c"];
+    let world = World::cluster(&hosts);
+    for host in hosts {
+        world.until_stored(host);
+    }
+    for host in hosts.iter().rev() {
+        world.kill_host(host);
+    }
+    let [a, b, c] = hosts.map(|host| new_address(&world, host));
+    let start = |host, options: String| world.run_line(host, &format!("cluster start {options}"));
+    start("a", format!("--address {a}")).done();
+    start("b", format!("--address {b} --peer {c}")).refused(2, "no other node of alpha responds");
+    start("b", format!("--peer {a}")).done();
+    // The owner is a, of which c learns only from b.
+    start("c", format!("--address {c} --peer {b}")).done();
+    until_all_are_healthy(&world, &hosts);
+}

@@ -84,6 +84,55 @@ fn an_address_leaves_a_node_without_its_cable_and_the_rest_stays_there() {
     );
 }
 
+/// Waits until the host's status has all these words.
+fn until_status_says(world: &World, host: &str, words: &[&str]) {
+    until(&words.join(", "), || {
+        let page = world.text(host, "status");
+        words.iter().all(|one| page.contains(one)).then_some(())
+    });
+}
+
+#[test]
+fn a_node_starts_without_one_address_reports_it_and_uses_it_later() {
+    let name = "networks::a_node_starts_without_one_address_reports_it_and_uses_it_later";
+    run_in_namespace(name, || {
+        let world = World::with_networks(&["a", "b"]);
+        until_up(&world, "heart");
+        world.kill_host("b");
+        shell("ip -n b address flush dev heart");
+        world.run_line("b", "cluster start").done();
+        let lacks = "b lacks its address 10.7.0.2 on network heart";
+        until_status_says(&world, "a", &[lacks, "repair network heart"]);
+
+        shell("ip -n b address add 10.7.0.2/24 dev heart");
+        until_status_says(&world, "a", &["alpha  healthy"]);
+        // The link stays up, but the switch forwards nothing.
+        shell("ip link set b-lan nomaster");
+        until_status_says(&world, "b", &["cannot reach", "repair network lan"]);
+        world.run_line("b", "config set apps/x=1").done();
+        world.run_line("a", "network set lan --for nothing").done();
+        until_status_says(&world, "a", &["alpha  healthy"]);
+    });
+}
+
+#[test]
+fn a_node_whose_addresses_were_replaced_names_the_new_ones() {
+    let name = "networks::a_node_whose_addresses_were_replaced_names_the_new_ones";
+    run_in_namespace(name, || {
+        let world = World::with_networks(&["a", "b"]);
+        until_up(&world, "heart");
+        for (network, prefix) in [("lan", "10.9.0"), ("heart", "10.7.0")] {
+            shell(&format!(
+                "ip -n b address flush dev {network}; ip -n b address add {prefix}.22/24 dev {network}"
+            ));
+        }
+        let start = "cluster start --address 10.9.0.22 --address 10.7.0.22";
+        until_status_says(&world, "b", &["no longer has the address 10.9.0.2", start]);
+        world.run_line("b", start).done();
+        until_status_says(&world, "a", &["alpha  healthy"]);
+    });
+}
+
 #[test]
 fn the_cluster_address_serves_https_wherever_it_is() {
     run_in_namespace(

@@ -10,6 +10,7 @@ mod history;
 mod limits;
 mod locations;
 mod membership;
+mod peer_search;
 mod placement;
 mod reports;
 mod reservation_model;

@@ -35,6 +35,8 @@ pub struct Network {
     pub late_max: Duration,
     cut: BTreeSet<(u8, u8)>,
     drops_datagrams: BTreeSet<(u8, u8)>,
+    /// The pairs whose first host does not know the address of the second.
+    undialled: BTreeSet<(u8, u8)>,
     /// Additional latency, by (sender, receiver).
     slow: BTreeMap<(u8, u8), Duration>,
     /// Additional latency of messages, but not of datagrams, by receiver.
@@ -57,6 +59,7 @@ impl Network {
             late_max: Duration::from_secs(1),
             cut: BTreeSet::new(),
             drops_datagrams: BTreeSet::new(),
+            undialled: BTreeSet::new(),
             slow: BTreeMap::new(),
             lags: BTreeMap::new(),
             streams: BTreeMap::new(),
@@ -161,7 +164,20 @@ impl Network {
     /// Returns whether the link from `from` to `to` is intact.
     #[must_use]
     pub fn passes(&self, from: u8, to: u8) -> bool {
-        !self.cut.contains(&(from, to))
+        let is_undialled = |pair| self.undialled.contains(&pair);
+        !(self.cut.contains(&(from, to)) || is_undialled((from, to)) && is_undialled((to, from)))
+    }
+
+    /// Sets the pairs whose first host dials the second in vain, and returns whether they have
+    /// changed. One direction is enough for datagrams. [`Self::heal`] does not repair this.
+    pub(crate) fn set_undialled(&mut self, pairs: BTreeSet<(u8, u8)>) -> bool {
+        std::mem::replace(&mut self.undialled, pairs) != self.undialled
+    }
+
+    /// Returns whether two hosts can connect for messages, which each has to dial.
+    pub(crate) fn connects(&self, one: u8, other: u8) -> bool {
+        let works = |from, to| self.passes(from, to) && !self.undialled.contains(&(from, to));
+        works(one, other) && works(other, one)
     }
 
     fn draw_latency(&self, rng: &mut Rng) -> Duration {

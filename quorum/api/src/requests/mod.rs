@@ -79,7 +79,7 @@ pub use routes::Route;
 pub use routes::match_path;
 pub(crate) use routes::placeholder_name;
 #[cfg(feature = "cluster")]
-pub use seat::{Reseat, Taken};
+pub use seat::{FindPeer, FoundPeer, Reseat, Taken};
 pub use secrets::{GetSecrets, RemoveSecret, SecretInfo, SecretList, SetSecret};
 pub use support::{
     AlertTest, DestroyCluster, Destruction, FailedOutput, GetOutput, GetReport, SupportReport,
@@ -323,6 +323,8 @@ requests! {{
     Post   "/cluster/alone"                         Administer   GoAlone          => WentAlone;
     #[cfg(feature = "cluster")]
     Post   "/cluster/seat"                          Administer   Reseat           => Taken;
+    #[cfg(feature = "cluster")]
+    Post   "/cluster/peer"                          Administer   FindPeer         => FoundPeer;
 
     Get    "/openapi.json"                          Look         GetDescription   => serde_json::Value;
     Get    "/whoami"                                Look         WhoAmI           => Caller;

@@ -3,6 +3,7 @@
 use quorum_net::seat::Seat;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
 
 /// Replaces this machine's membership record, and restarts its service with the new record.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
@@ -21,4 +22,19 @@ pub struct Reseat {
 pub struct Taken {
     /// Always true.
     pub taken: bool,
+}
+
+/// Names the address of another node, which this node dials while that node's configured addresses
+/// do not respond.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct FindPeer {
+    /// The address and the port for heartbeats.
+    pub address: SocketAddr,
+}
+
+/// The node that has proven its key at the named address.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct FoundPeer {
+    /// The node's name.
+    pub node: String,
 }

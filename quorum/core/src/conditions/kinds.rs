@@ -101,6 +101,8 @@ kinds! {
             "Every member reaches the other members and the quorum disks."
     }
     "networks" {
+        NetworkLost "network-lost" Takeover Degraded
+            "Every node has its addresses and links, and reaches the others on each network."
         ReferenceLost "reference-lost" Running Degraded
             "Every member reaches a reference of each network that has one."
     }

@@ -26,6 +26,7 @@
 //! | which nodes are on this side of a partition | `sides` |
 //! | which of two quorum disks is authoritative | `quorum_disk` |
 //! | peer timeouts, measured in listening time | `listen_clock` |
+//! | where else a silent peer is dialled | `peer_search` |
 //! | regroup events | `event` |
 //! | safety conditions, and the script and world for each | `guards`, `tests/membership` |
 //!
@@ -53,6 +54,7 @@ mod listen_clock;
 mod member;
 mod owner;
 mod packet;
+pub(crate) mod peer_search;
 mod peers;
 mod promises;
 mod quorum_disk;

@@ -26,24 +26,25 @@ pub(super) const REDIAL_DELAY_AFTER_REFUSAL: Duration = Duration::from_secs(2);
 /// How long a shutdown waits for the peers to be notified.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Binds each address.
+/// Binds each address, including those that this host does not have yet.
 pub(super) fn bind(addresses: &[SocketAddr]) -> Result<Vec<UdpSocket>, CommsError> {
     if addresses.is_empty() {
         return Err(CommsError::NoAddress);
     }
-    let bind_one = |address: &SocketAddr| {
+    let prepare = |(socket, address): (socket2::Socket, &SocketAddr)| {
         let failed = |source| CommsError::Address {
             address: *address,
             source,
         };
-        let socket = UdpSocket::bind(address).map_err(failed)?;
+        let socket = UdpSocket::from(socket);
         socket.set_nonblocking(true).map_err(failed)?;
         if setsockopt(&socket, RcvBufForce, &RECEIVE_BUFFER_BYTES).is_err() {
             let _best_effort = setsockopt(&socket, RcvBuf, &RECEIVE_BUFFER_BYTES);
         }
         Ok(socket)
     };
-    addresses.iter().map(bind_one).collect()
+    let sockets = crate::listen::bind_all(addresses, socket2::Type::DGRAM)?;
+    sockets.into_iter().zip(addresses).map(prepare).collect()
 }
 
 /// Returns the sockets' local addresses, with the ports that the OS chose.

@@ -35,7 +35,7 @@ pub use beats::{Beat, BeatEvent, Beats, Outgoing};
 pub use joiner::{InvitedJoiner, JoinError, join};
 #[doc(hidden)]
 pub use liveness::find_running_peer;
-pub use records::{NotSent, Payload, RecordEvent, Records};
+pub use records::{NotSent, Payload, RecordEvent, Records, connected_address};
 pub use tls::provider;
 
 use crate::identity::Fingerprint;

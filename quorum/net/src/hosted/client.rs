@@ -47,6 +47,10 @@ struct HostState {
     addresses: Vec<SocketAddr>,
     /// The index of the address to try first.
     first: usize,
+    /// The address at which a request last failed, until a new connection to it succeeds.
+    failed: Option<SocketAddr>,
+    /// Whether a connection to another address has succeeded since that failure.
+    has_detour: bool,
     /// The highest change count seen on the host's disk.
     seen: u64,
 }
@@ -154,6 +158,26 @@ impl Caller {
             .iter()
             .position(|one| *one == address);
         known.first = known.first.wrapping_add(place.unwrap_or(0));
+    }
+
+    pub(super) fn record_failed_request(&self, host: Fingerprint, address: SocketAddr) {
+        let mut hosts = lock(&self.hosts);
+        let known = hosts.entry(host).or_default();
+        known.has_detour &= known.failed.replace(address) == Some(address);
+    }
+
+    pub(super) fn record_connection(&self, host: Fingerprint, address: SocketAddr) {
+        let mut hosts = lock(&self.hosts);
+        let known = hosts.entry(host).or_default();
+        known.failed.take_if(|failed| *failed == address);
+        known.has_detour = known.failed.is_some();
+    }
+
+    /// Returns whether the host has failed at this address, and has responded at another since.
+    /// All connections then leave that network, and do not each wait for a timeout of their own.
+    pub(super) fn is_abandoned(&self, host: Fingerprint, address: SocketAddr) -> bool {
+        let is_left = |known: &HostState| known.has_detour && known.failed == Some(address);
+        lock(&self.hosts).get(&host).is_some_and(is_left)
     }
 
     pub(super) fn record_change_count(&self, host: Fingerprint, count: u64) {

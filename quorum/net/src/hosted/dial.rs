@@ -15,6 +15,7 @@ use rustls::{ClientConnection, StreamOwned};
 use socket2::SockRef;
 use std::collections::BTreeMap;
 use std::io;
+use std::io::ErrorKind::{Interrupted, WouldBlock};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -26,6 +27,9 @@ const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// Delay before the second attempt; it doubles with each further attempt. Linux would resend a lost
 /// SYN only after a second.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// Interval at which a waiting request checks whether its network has been given up.
+const ABANDON_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 const STACK_BYTES: usize = 512 * 1024;
 
@@ -159,6 +163,10 @@ fn describe_io_error(why: &io::Error) -> String {
 pub(super) struct Connection {
     pub(super) address: SocketAddr,
     peer: StreamOwned<ClientConnection, DeadlineStream>,
+    /// The host's number for this connection. A host before version 0.1.6 reports none.
+    number: Option<u64>,
+    /// The number of requests that were passed to [`Self::exchange`].
+    requests: u64,
 }
 
 impl Connection {
@@ -179,10 +187,18 @@ impl Connection {
             until: None,
         };
         let peer = StreamOwned::new(session.map_err(io::Error::other)?, socket);
-        let mut connection = Self { address, peer };
-        match connection.exchange(&caller.hello_request(name.fingerprint), until)? {
+        let mut connection = Self {
+            address,
+            peer,
+            number: None,
+            requests: 0,
+        };
+        let reply = connection.exchange(&caller.hello_request(name.fingerprint), until, None)?;
+        caller.record_connection(name.fingerprint, address);
+        match reply {
             Reply::Done(done) => {
                 caller.record_change_count(name.fingerprint, done.count);
+                connection.number = done.data.try_into().ok().map(u64::from_be_bytes);
                 Ok(connection)
             }
             Reply::Overtaken => Ok(connection),
@@ -190,14 +206,56 @@ impl Connection {
         }
     }
 
-    pub(super) fn exchange(&mut self, request: &Request, until: Instant) -> io::Result<Reply> {
+    /// Sends a request, and waits for its reply. Times out early once `is_abandoned` holds.
+    pub(super) fn exchange(
+        &mut self,
+        request: &Request,
+        until: Instant,
+        is_abandoned: Option<&dyn Fn() -> bool>,
+    ) -> io::Result<Reply> {
+        self.requests += 1;
         self.peer.sock.until = Some(until);
         wire::send(&mut self.peer, request)?;
+        while let Some(is_abandoned) = is_abandoned
+            && !self.await_reply(until)?
+        {
+            if is_abandoned() {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+        }
         let mut reply = wire::receive(&mut self.peer)?;
         if let Reply::Done(done) = &mut reply {
             done.restore_zeros()?;
         }
         Ok(reply)
+    }
+
+    /// Has the host end the connection `old`. Returns whether the host has never begun the last
+    /// request on it, which then cannot be executed any more.
+    pub(super) fn retire(&mut self, old: &Self, until: Instant) -> io::Result<bool> {
+        let Some(number) = old.number else {
+            return Ok(false);
+        };
+        let Reply::Done(done) = self.exchange(&Request::Retire(number), until, None)? else {
+            return Err(io::ErrorKind::InvalidData.into());
+        };
+        let begun = done.data.try_into().ok().map(u64::from_be_bytes);
+        Ok(begun.is_some_and(|begun| begun < old.requests))
+    }
+
+    /// Waits briefly for the reply to begin. Returns `false` if it is worth waiting longer.
+    fn await_reply(&self, until: Instant) -> io::Result<bool> {
+        let left = until.saturating_duration_since(Instant::now());
+        if left.is_zero() {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        let stream = &self.peer.sock.stream;
+        stream.set_read_timeout(Some(left.min(ABANDON_CHECK_INTERVAL)))?;
+        match stream.peek(&mut [0]) {
+            Ok(_) => Ok(true),
+            Err(why) if [WouldBlock, Interrupted].contains(&why.kind()) => Ok(false),
+            Err(why) => Err(why),
+        }
     }
 
     /// Returns whether the connection is still open. The server sends nothing unsolicited, so a
@@ -207,7 +265,7 @@ impl Connection {
         let flags = libc::MSG_PEEK | libc::MSG_DONTWAIT;
         let socket = SockRef::from(&self.peer.sock.stream);
         let peeked = socket.recv_with_flags(&mut [std::mem::MaybeUninit::uninit()], flags);
-        peeked.is_err_and(|why| why.kind() == io::ErrorKind::WouldBlock)
+        peeked.is_err_and(|why| why.kind() == WouldBlock)
     }
 
     /// Resets the connection, which discards unsent data. A normal close would keep delivering that

@@ -7,6 +7,7 @@ use super::wire::{Reply, Request, RequestResult};
 use scsi::device::DeviceError;
 use scsi::reservation::Unsent;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -32,8 +33,8 @@ impl Link {
         }
     }
 
-    /// Sends one request. Returns `None` if a barrier overtook the request, which was then not
-    /// executed and may be resent.
+    /// Sends one request. Returns `None` if a barrier overtook the request, or its network has
+    /// failed. It was then not executed, and may be resent.
     pub(super) fn send_request(
         &mut self,
         request: &Request,
@@ -63,6 +64,11 @@ impl Link {
         self.dial = Some(Dial::start(&self.caller, &self.name));
     }
 
+    /// Returns the address of the open connection.
+    pub(super) fn address(&self) -> Option<SocketAddr> {
+        self.connection.as_ref().map(|one| one.address)
+    }
+
     /// Closes the connection, so that the next request makes a new one.
     pub(super) fn disconnect(&mut self) {
         self.connection = None;
@@ -75,7 +81,10 @@ impl Link {
     }
 
     fn take_connection(&mut self, until: Instant) -> Result<Connection, String> {
-        if let Some(connection) = self.connection.take().filter(Connection::is_open) {
+        let is_usable = |one: &Connection| {
+            one.is_open() && !self.caller.is_abandoned(self.name.fingerprint, one.address)
+        };
+        if let Some(connection) = self.connection.take().filter(is_usable) {
             return Ok(connection);
         }
         let start = || Dial::start(&self.caller, &self.name);
@@ -84,16 +93,39 @@ impl Link {
         Ok(connection)
     }
 
+    /// Withdraws the unanswered request on `old` over another network, if the host responds there.
+    /// A failed write would end the term of an owner whose disks all use the same network.
+    fn withdraw_request(&mut self, old: &Connection, until: Instant) -> bool {
+        if Instant::now() >= until || !self.caller.is_abandoned(self.name.fingerprint, old.address)
+        {
+            return false;
+        }
+        let Ok(mut new) = self.take_connection(until) else {
+            return false;
+        };
+        let is_withdrawn = new.retire(old, until).unwrap_or(false);
+        self.connection = is_withdrawn.then_some(new);
+        is_withdrawn
+    }
+
     fn exchange(&mut self, request: &Request, until: Instant) -> Result<Reply, DeviceError> {
         let connection = self.take_connection(until);
         let mut connection = connection.map_err(|why| DeviceError::NotSent(Unsent::NoPath(why)))?;
-        match connection.exchange(request, until) {
+        let (host, address) = (self.name.fingerprint, connection.address);
+        let is_abandoned: &dyn Fn() -> bool = &|| self.caller.is_abandoned(host, address);
+        let has_other_address = self.caller.addresses(&self.name).len() > 1;
+        match connection.exchange(request, until, has_other_address.then_some(is_abandoned)) {
             Ok(reply) => {
                 self.connection = Some(connection);
                 Ok(reply)
             }
             Err(why) => {
-                self.caller.avoid(&self.name, connection.address);
+                if self.withdraw_request(&connection, until) {
+                    connection.reset();
+                    return Ok(Reply::Overtaken);
+                }
+                self.caller.avoid(&self.name, address);
+                self.caller.record_failed_request(host, address);
                 connection.reset();
                 // Reconnect now. Otherwise, on a high-latency link, one lost command would also
                 // make the owner miss its next reservation check.

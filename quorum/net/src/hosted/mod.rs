@@ -25,6 +25,7 @@
 //! * data and registrations are flushed before GOOD;
 //! * a command that was sent before a barrier is not executed after it, unless its sender is still
 //!   waiting and sends it again;
+//! * a request moves to another network only if the host has proven that it never began it there;
 //! * a file that is not the one this machine last wrote is replaced by an empty log, unless it is
 //!   the only disk.
 

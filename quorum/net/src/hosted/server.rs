@@ -7,14 +7,15 @@ use super::unit::HostedUnit;
 use super::wire::{self, DeadlineStream, PROTOCOL, Reply, Request, RequestResult};
 use crate::comms::{CommsError, tls};
 use crate::identity::{Fingerprint, Identity};
+use crate::listen::bind_all;
 use quorum_arbiter::host::realtime::make_thread_preferred;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use scsi::wire::status::Status;
-use socket2::{SockRef, TcpKeepalive};
+use socket2::{SockRef, TcpKeepalive, Type};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -29,6 +30,9 @@ const CONNECTIONS_PER_NODE_MAX: usize = 24;
 /// Maximum number of connection threads. A thread can outlive its connection while the file system
 /// hangs.
 const THREADS_MAX: usize = 384;
+
+/// Maximum number of connections that wait to be accepted.
+const BACKLOG: i32 = 1024;
 
 const STACK_BYTES: usize = 512 * 1024;
 
@@ -55,26 +59,60 @@ struct Shared {
 
 #[derive(Default)]
 struct Connections {
+    /// The number of the last connection. It starts at random, so that a restart repeats none.
     accepted: u64,
     threads: usize,
-    /// The open connections, oldest first, each with its authenticated key.
-    open: BTreeMap<u64, (Option<Fingerprint>, TcpStream)>,
+    /// The open connections, oldest first.
+    open: BTreeMap<u64, OpenConnection>,
+}
+
+struct OpenConnection {
+    /// The key that the client has proven.
+    key: Option<Fingerprint>,
+    stream: TcpStream,
+    requests: Arc<RequestCount>,
+}
+
+/// Counts the requests that a connection has begun. It takes no lock, because leases depend on them.
+#[derive(Default)]
+struct RequestCount(AtomicU64);
+
+impl RequestCount {
+    const RETIRED: u64 = 1 << 63;
+
+    /// Returns whether another request may begin.
+    fn begin(&self) -> bool {
+        self.0.fetch_add(1, Ordering::SeqCst) < Self::RETIRED
+    }
+
+    /// Forbids further requests, and returns the count.
+    fn retire(&self) -> u64 {
+        self.0.fetch_or(Self::RETIRED, Ordering::SeqCst)
+    }
 }
 
 impl Connections {
     fn make_room_for(&mut self, key: Option<Fingerprint>) {
-        let same = self.open.iter().filter(|(_, (proved, _))| *proved == key);
+        let same = self.open.iter().filter(|(_, one)| one.key == key);
         let same: Vec<u64> = same.map(|(number, _)| *number).collect();
         if same.len() >= CONNECTIONS_PER_NODE_MAX
-            && let Some((_, oldest)) = self.open.remove(&same[0])
+            && let Some(oldest) = self.open.remove(&same[0])
         {
-            let _closed = oldest.shutdown(Shutdown::Both);
+            let _closed = oldest.stream.shutdown(Shutdown::Both);
         }
+    }
+
+    /// Ends one of a node's connections, and returns how many requests it has begun.
+    fn retire(&mut self, number: u64, node: Fingerprint) -> Option<u64> {
+        self.open.get(&number).filter(|one| one.key == Some(node))?;
+        let connection = self.open.remove(&number)?;
+        let _closed = connection.stream.shutdown(Shutdown::Both);
+        Some(connection.requests.retire())
     }
 }
 
 impl Server {
-    /// Listens on these addresses, with TCP.
+    /// Listens on these addresses, with TCP. This host must have at least one of them.
     pub fn start(
         identity: &Identity,
         listen: &[SocketAddr],
@@ -83,21 +121,25 @@ impl Server {
     ) -> Result<Self, CommsError> {
         let asked = Arc::clone(&unit);
         let tls = tls::server_config(identity, &[PROTOCOL], move |key| asked.admits(key));
+        let random = crate::random::bytes().map_err(CommsError::Thread)?;
+        let connections = Connections {
+            accepted: u64::from_be_bytes(random) >> 1,
+            ..Connections::default()
+        };
         let mut server = Self {
             shared: Arc::new(Shared {
                 unit,
                 tls: Arc::new(tls.map_err(CommsError::Key)?),
                 on_roster: Box::new(on_roster),
-                connections: Mutex::default(),
+                connections: Mutex::new(connections),
                 is_closed: AtomicBool::new(false),
             }),
             listeners: Vec::new(),
         };
-        for address in listen {
-            let listener = TcpListener::bind(address).map_err(|source| CommsError::Address {
-                address: *address,
-                source,
-            })?;
+        for (socket, &address) in bind_all(listen, Type::STREAM)?.into_iter().zip(listen) {
+            let listening = socket.listen(BACKLOG);
+            listening.map_err(|source| CommsError::Address { address, source })?;
+            let listener = TcpListener::from(socket);
             scsi::tcp::resend_early(&listener);
             let listener = Arc::new(listener);
             let (shared, socket) = (Arc::clone(&server.shared), Arc::clone(&listener));
@@ -122,8 +164,8 @@ impl Drop for Server {
             let _closed = SockRef::from(&*listener).shutdown(Shutdown::Both);
             let _panic_is_printed = thread.join();
         }
-        for (_, stream) in lock(&self.shared.connections).open.values() {
-            let _closed = stream.shutdown(Shutdown::Both);
+        for connection in lock(&self.shared.connections).open.values() {
+            let _closed = connection.stream.shutdown(Shutdown::Both);
         }
     }
 }
@@ -162,7 +204,12 @@ impl Shared {
             connections.open.remove(&number);
             connections.threads -= 1;
         })?;
-        connections.open.insert(number, (None, handle));
+        let connection = OpenConnection {
+            key: None,
+            stream: handle,
+            requests: Arc::default(),
+        };
+        connections.open.insert(number, connection);
         connections.threads += 1;
         Ok(())
     }
@@ -182,16 +229,24 @@ impl Shared {
         let (Some(node), &Request::Hello { takes_sparse, .. }) = (node, &request) else {
             return Err(io::ErrorKind::InvalidData.into());
         };
-        self.mark_authenticated(number, node);
+        let requests = self.mark_authenticated(number, node);
+        let requests = requests.ok_or(io::ErrorKind::ConnectionAborted)?;
         peer.sock.until = None;
         // The owner's lease depends on these replies, so busy groups must not starve this thread.
         let _unprivileged = make_thread_preferred();
         let (mut era, mut summaries) = (0, Summaries::default());
-        loop {
+        while requests.begin() {
             let mut reply = match SummaryCommand::from_request(&request) {
                 Some(question) => self.summarize(node, &mut era, &mut summaries, &question),
                 None => self.handle_request(node, &mut era, &request),
             };
+            if let (Reply::Done(done), Request::Hello { .. }) = (&mut reply, &request) {
+                done.data = number.to_be_bytes().into();
+            }
+            if let (Reply::Done(done), Request::Retire(other)) = (&mut reply, &request) {
+                let begun = lock(&self.connections).retire(*other, node);
+                done.data = begun.into_iter().flat_map(u64::to_be_bytes).collect();
+            }
             if let (Reply::Done(done), Some(true)) = (&mut reply, takes_sparse) {
                 done.omit_zeros();
             }
@@ -202,14 +257,16 @@ impl Shared {
             drop((reply, request));
             request = wire::receive(&mut peer)?;
         }
+        Ok(())
     }
 
-    fn mark_authenticated(&self, number: u64, node: Fingerprint) {
+    /// Returns the count of the connection's requests, unless it has been evicted.
+    fn mark_authenticated(&self, number: u64, node: Fingerprint) -> Option<Arc<RequestCount>> {
         let mut connections = lock(&self.connections);
         connections.make_room_for(Some(node));
-        if let Some((key, _)) = connections.open.get_mut(&number) {
-            *key = Some(node);
-        }
+        let connection = connections.open.get_mut(&number)?;
+        connection.key = Some(node);
+        Some(Arc::clone(&connection.requests))
     }
 
     /// Handles a summary command. TEST UNIT READY runs first, so that the roster, barriers and unit

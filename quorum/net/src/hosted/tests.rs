@@ -479,3 +479,21 @@ fn zeros_do_not_cross_the_link() {
         "{received:?} bytes"
     );
 }
+
+#[test]
+fn a_request_is_withdrawn_only_if_the_host_has_not_begun_it() {
+    let world = World::new();
+    let until = Instant::now() + TIMEOUT;
+    let connect = || super::dial::Dial::start(&world.caller, &world.name()).wait(until);
+    let [mut answered, mut lost, mut new] = [(); 3].map(|()| connect().unwrap());
+    let request = super::wire::Request::ClearTaskSet;
+    answered.exchange(&request, until, None).unwrap();
+    assert!(!new.retire(&answered, until).unwrap());
+    assert!(answered.exchange(&request, until, None).is_err());
+    assert!(!new.retire(&answered, until).unwrap(), "it is unknown now");
+
+    // Without any time, nothing is sent.
+    assert!(lost.exchange(&request, Instant::now(), None).is_err());
+    assert!(new.retire(&lost, until).unwrap());
+    assert!(lost.exchange(&request, until, None).is_err());
+}

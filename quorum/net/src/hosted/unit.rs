@@ -281,7 +281,7 @@ impl HostedUnit {
                 let mismatch = "is older than the version that a node last saw";
                 self.start(&mut state, Some(mismatch), *seen)?;
             }
-            Request::Hello { .. } => {}
+            Request::Hello { .. } | Request::Retire(_) => {}
             Request::Roster(_) => {
                 done.data = ProbeReply::own(self.is_stopping.load(Ordering::Relaxed));
             }

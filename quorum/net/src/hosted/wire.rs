@@ -18,7 +18,8 @@ const FRAME_BYTES_MAX: usize = TRANSFER_BYTES_MAX + 2048;
 
 #[derive(Debug, Encode, Decode)]
 pub(super) enum Request {
-    /// The first request of a connection.
+    /// The first request of a connection. Since version 0.1.6, the reply's data is the connection's
+    /// number.
     #[n(0)]
     Hello {
         #[n(0)]
@@ -46,6 +47,10 @@ pub(super) enum Request {
     /// shows that the disk works.
     #[n(4)]
     Roster(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+    /// Ends this node's connection with the given number, so that it begins no further request. The
+    /// reply's data is the number of requests that it has begun, or empty if that is unknown.
+    #[n(5)]
+    Retire(#[n(0)] u64),
 }
 
 #[derive(Debug, Encode, Decode)]

@@ -125,6 +125,12 @@ pub(crate) fn network_event(node: &str, address: SocketAddr, works: bool) -> New
     new_event("network", &[node], format!("{node} {how} at {address}"))
 }
 
+/// Returns the event for a peer that is dialled at an address which the database does not list.
+pub(crate) fn moved_peer_event(node: &str, address: SocketAddr) -> NewJournalEvent {
+    let text = format!("{node} does not respond at its known addresses; also trying {address}");
+    new_event("network", &[node], text)
+}
+
 /// Returns the event for the failure or recovery of this node's interface on a network.
 pub(crate) fn interface_event(node: &str, network: &str, fault: Option<&str>) -> NewJournalEvent {
     let (kind, text) = match fault {

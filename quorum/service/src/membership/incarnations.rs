@@ -121,6 +121,11 @@ impl Incarnations {
         self.timeout * CLONE_TIMEOUT_FACTOR
     }
 
+    /// Returns the address from which the node's accepted incarnation last sent.
+    pub(crate) fn source_of(&self, node: NodeNumber) -> Option<SocketAddr> {
+        self.last_seen.get(&node).map(|seen| seen.from)
+    }
+
     /// Returns whether any datagram has arrived from this node.
     pub(crate) fn has_seen(&self, node: NodeNumber) -> bool {
         self.last_seen.contains_key(&node)

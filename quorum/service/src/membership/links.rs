@@ -1,6 +1,7 @@
 //! The heartbeat links to the other nodes, and the list of peers that may connect.
 
 use super::incarnations::{Incarnations, SenderKind};
+use super::introductions::Introductions;
 use super::twin_notice;
 use crate::base::conditions::reported::contention::Fault;
 use crate::base::node_faults::{NodeFault, Reporter};
@@ -17,7 +18,7 @@ use quorum_core::membership::{Packet, Role};
 use quorum_core::node::internal::{Findings, Reporting};
 use quorum_core::times::ClusterTimes;
 use quorum_core::views::{Prefix, Views};
-use quorum_net::comms::{Beat, BeatEvent, Peer, Peers, with_record_ports};
+use quorum_net::comms::{Beat, BeatEvent, Peer, Peers, connected_address, with_record_ports};
 use quorum_net::comms::{Beats, Outgoing, SMALL_CLUSTER_NODES_MAX};
 use quorum_net::identity::Fingerprint;
 use quorum_net::invite::Invitations;
@@ -51,13 +52,16 @@ struct Departure {
 /// The connections to the other nodes, and what this node knows about each peer.
 pub(crate) struct Links {
     beats: Beats,
-    /// The nodes that `beats` and `records` currently accept.
-    peers: Peers,
+    /// The nodes that `beats` and `records` currently accept, with their configured addresses.
+    pub(super) peers: Peers,
+    /// The same nodes, with all addresses at which they are dialled.
+    pub(super) dialled: Peers,
+    pub(super) introductions: Introductions,
     /// Whether `peers` has replaced the list with which the endpoints started.
     are_peers_set: bool,
     /// The nodes whose connections for records are probed even while they are idle.
     watched: BTreeSet<NodeNumber>,
-    incarnations: Incarnations,
+    pub(super) incarnations: Incarnations,
     /// The evicted nodes that are still accepted, so that they receive their eviction.
     departing: BTreeMap<NodeNumber, Departure>,
     /// The keys that have been removed from the cluster since the last run.
@@ -82,6 +86,8 @@ impl Links {
         Self {
             beats,
             peers: Peers::new(),
+            dialled: Peers::new(),
+            introductions: Introductions::default(),
             are_peers_set: false,
             watched: BTreeSet::new(),
             incarnations: Incarnations::new(times.member_loss_timeout()),
@@ -250,8 +256,8 @@ impl Links {
                     self.reachable.insert((node, address));
                 } else {
                     self.reachable.remove(&(node, address));
-                    // An idle connection on the failed network would not time out by itself.
-                    if self.are_connections_quiet()
+                    // A connection on the failed network would time out late, or never if it is idle.
+                    if connected_address(&cx.records, node).is_none_or(|at| at.ip() == address.ip())
                         && self.reachable.iter().any(|(other, _)| *other == node)
                     {
                         cx.records.redial(node);
@@ -358,12 +364,38 @@ impl Links {
             // A network that is excluded from heartbeats must not carry replication traffic either.
             cx.records.redial(node);
         }
+        // The links of a removed or replaced machine end without an event.
+        let key_in = |peers: &Peers, node: &NodeNumber| peers.get(node).map(|one| one.fingerprint);
+        let is_kept = |node: &NodeNumber| {
+            key_in(&self.peers, node).is_none_or(|key| key_in(&peers, node) == Some(key))
+        };
+        self.reachable.retain(|(node, _)| is_kept(node));
+        self.introductions.found.retain(|node, _| is_kept(node));
+        self.peers = peers;
+        self.dial_peers(cx);
+    }
+
+    /// Passes the peers to both endpoints, with their configured and their found addresses.
+    pub(super) fn dial_peers(&mut self, cx: &Context) {
+        let mut peers = self.peers.clone();
+        for (node, peer) in &mut peers {
+            for address in self.introductions.found.get(node).into_iter().flatten() {
+                if !peer.addresses.contains(address) {
+                    peer.addresses.push(*address);
+                }
+            }
+        }
         let taken = self.beats.set_peers(peers.clone());
         if let Err(why) = taken.and_then(|()| cx.records.set_peers(with_record_ports(&peers))) {
             cx.journal
                 .log_event(event_text::trouble_event("network", why.to_string()));
         }
-        self.peers = peers;
+        self.dialled = peers;
+    }
+
+    /// Returns the addresses at which the database places a peer.
+    pub(crate) fn configured_addresses(&self, node: NodeNumber) -> &[SocketAddr] {
+        self.peers.get(&node).map_or(&[], |peer| &peer.addresses)
     }
 }
 
@@ -382,6 +414,8 @@ impl Part for Links {
         for machine in self.removed.drain(..) {
             revoke_used(invitations, now(), machine);
         }
+        self.search_peers(cx, wait);
+        cx.changed |= Topics::LINKS;
         self.watch_connections(cx);
         self.report_changed_links(cx, probed, wait);
         self.report_twins(cx, disks, wait);

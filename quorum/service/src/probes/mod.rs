@@ -6,6 +6,7 @@ pub(crate) mod gaps;
 pub(crate) mod host_rules;
 pub(crate) mod initiators;
 pub(crate) mod kinds;
+pub(crate) mod link_health;
 pub(crate) mod missing_mounts;
 pub(crate) mod old_writes;
 pub(crate) mod overdue;

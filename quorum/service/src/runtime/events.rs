@@ -51,6 +51,7 @@ pub(super) enum Input {
 #[derive(serde::Deserialize)]
 #[serde(tag = "question", rename_all = "kebab-case")]
 enum Notification {
+    Addresses(crate::membership::introductions::Notification),
     Copies(copies::Notification),
     Secrets(crate::secrets::Notification),
     Version(crate::membership::versions::Notification),
@@ -171,6 +172,7 @@ impl Service {
             // a link that has room again as a new link.
             RecordEvent::Up { to } | RecordEvent::Room { to } => {
                 self.cx.refused_by.clear(to);
+                self.links.on_reconnected(to);
                 self.alarms.on_reconnected(to);
                 self.versions.on_reconnected(to);
                 self.secrets.on_reconnected(&mut self.cx, to);
@@ -268,6 +270,7 @@ impl Service {
 
     fn on_notification(&mut self, from: NodeNumber, notification: Notification) {
         match notification {
+            Notification::Addresses(one) => self.links.on_addresses(&one),
             Notification::Copies(one) => self.copies.on_copy_reports(&mut self.cx, from, one),
             Notification::Secrets(one) => self.secrets.on_message(&mut self.cx, from, one.message),
             Notification::Version(one) => self.versions.receive(from, one.report),

@@ -55,6 +55,7 @@ use crate::probes::gaps::ReachabilityGaps;
 use crate::probes::host_rules::HostRules;
 use crate::probes::initiators::InitiatorCheck;
 use crate::probes::kinds::TypeProbes;
+use crate::probes::link_health::LinkHealth;
 use crate::probes::old_writes::OldWrites;
 use crate::probes::overdue::OverdueProbes;
 use crate::queries::check::SelfCheck;
@@ -128,6 +129,7 @@ pub struct Service {
     gaps: Scheduled<ReachabilityGaps>,
     overdue: Scheduled<OverdueProbes>,
     disk_health: Scheduled<DiskHealth>,
+    link_health: Scheduled<LinkHealth>,
     old_writes: Scheduled<OldWrites>,
     initiators: Scheduled<InitiatorCheck>,
     host_rules: Scheduled<HostRules>,

@@ -159,7 +159,7 @@ impl World {
     /// Updates the connection between two hosts. It is up while both services can reach each other.
     /// Re-establishes a connection that has lost data.
     pub(super) fn update_link(&mut self, one: u8, other: u8) {
-        let passes = self.network.passes(one, other) && self.network.passes(other, one);
+        let passes = self.network.connects(one, other);
         let there = |number: u8| self.hosts[&number].node.is_some();
         let is_connected = passes && !self.is_blocked(one, other) && there(one) && there(other);
         let link = self.link_mut(one, other);

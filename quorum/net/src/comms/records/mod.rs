@@ -8,6 +8,8 @@
 //!
 //! Each direction has its own connection, so that the sender alone decides when to redial.
 //!
+//! If a message is not acknowledged, a sender in a small cluster tries the peer's other addresses.
+//!
 //! In a large cluster the connections are *quiet*: they stay open without any packets. The sender
 //! probes a connection when it uses it, and the idle ones in turn.
 //!
@@ -25,6 +27,7 @@ mod payload;
 mod probe;
 mod reader;
 mod sender;
+mod stalls;
 #[cfg(test)]
 mod tests;
 
@@ -279,6 +282,18 @@ impl Drop for Records {
             drop(thread.join());
         }
     }
+}
+
+/// Returns the address to which the messages for a node are sent, if the link is up.
+#[must_use]
+pub fn connected_address(records: &Records, node: NodeNumber) -> Option<SocketAddr> {
+    let address = records
+        .context
+        .outboxes()
+        .get(&node)?
+        .connection
+        .remote_address();
+    Some(host::canonical_address(address))
 }
 
 fn transport() -> quinn::TransportConfig {

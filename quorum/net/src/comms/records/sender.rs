@@ -1,6 +1,7 @@
 //! Dials one node and sends its outgoing messages.
 
 use super::outbox::{self, Queued};
+use super::stalls::StallWatch;
 use super::{
     HELLO, Payload, RecordEvent, TaskContext, large_packets, probe, quiet_transport,
     small_cluster_transport,
@@ -60,6 +61,9 @@ impl Route {
                 let connection = outbound.connection.clone();
                 let queued = self.context.open_outbox(self.to, connection.clone());
                 let is_small = !self.context.roster.is_large();
+                // A busy owner of a large cluster would be dialled by all its members at once.
+                let stalls =
+                    (is_small && self.paths.len() > 1).then(|| StallWatch::new(connection.clone()));
                 let (next, why) = tokio::select! {
                     () = large_packets::close_when_dropped(&connection), if is_small => {
                         (None, "large packets are dropped".to_owned())
@@ -67,7 +71,10 @@ impl Route {
                     () = probe::until_unresponsive(&connection, &self.probe_requests) => {
                         (None, "timed out".to_owned())
                     }
-                    why = self.send_queued(&mut outbound, queued) => (None, why),
+                    why = self.send_queued(&mut outbound, queued, stalls.as_ref()) => (None, why),
+                    Some(next) = self.await_other_network(&connection, stalls.as_ref()) => {
+                        (Some(next), "changed to another network".to_owned())
+                    }
                     next = self.await_replacement() => (Some(next), "reconnected".to_owned()),
                 };
                 outbound
@@ -123,6 +130,30 @@ impl Route {
         self.dial_until_connected().await
     }
 
+    /// Waits until the connection has stalled while another address responds, and returns a
+    /// connection to that address. Returns `None` at once if no stalls are watched.
+    async fn await_other_network(
+        &self,
+        current: &quinn::Connection,
+        stalls: Option<&StallWatch>,
+    ) -> Option<Outbound> {
+        let stalls = stalls?;
+        loop {
+            let is_stalled = stalls.until_stalled().await;
+            let dial = async {
+                let others = self.connect_any(Some(current.remote_address()));
+                // A peer that was only slow has acknowledged by now. It would drop the old
+                // connection at the hello.
+                let connection = others.await.ok().filter(|_| is_stalled())?;
+                let stream = exchange_hello(&connection).await?;
+                Some(Outbound { connection, stream })
+            };
+            if let Ok(Some(next)) = tokio::time::timeout(DIAL_TIMEOUT, dial).await {
+                return Some(next);
+            }
+        }
+    }
+
     /// Discards a pending redial request, which a fresh connection already satisfies.
     fn discard_redial_request(&self) {
         let nudged = std::pin::pin!(self.nudge.notified());
@@ -150,7 +181,7 @@ impl Route {
     /// Dials every address, and sends the hello on the first connection that succeeds.
     async fn dial(&self) -> Result<Outbound, DialError> {
         let greeted = tokio::time::timeout(DIAL_TIMEOUT, async {
-            let connection = self.connect_any().await?;
+            let connection = self.connect_any(None).await?;
             match exchange_hello(&connection).await {
                 Some(stream) => Ok(Outbound { connection, stream }),
                 None => Err(connection
@@ -163,7 +194,10 @@ impl Route {
             .unwrap_or_else(|_elapsed| Err(DialError::Unreachable))
     }
 
-    async fn connect_any(&self) -> Result<quinn::Connection, DialError> {
+    async fn connect_any(
+        &self,
+        except: Option<SocketAddr>,
+    ) -> Result<quinn::Connection, DialError> {
         let mut config = self.client_config.clone();
         config.transport_config(Arc::new(if self.context.roster.is_large() {
             quiet_transport()
@@ -171,7 +205,7 @@ impl Route {
             small_cluster_transport()
         }));
         let mut calls = JoinSet::new();
-        for (endpoint, address) in &self.paths {
+        for (endpoint, address) in self.paths.iter().filter(|(_, to)| Some(*to) != except) {
             if let Ok(call) = endpoint.connect_with(config.clone(), *address, SERVER_NAME) {
                 calls.spawn(call);
             }
@@ -188,13 +222,21 @@ impl Route {
     }
 
     /// Writes queued messages until the connection closes, and returns why it closed.
-    async fn send_queued(&self, outbound: &mut Outbound, mut queued: Queued) -> String {
+    async fn send_queued(
+        &self,
+        outbound: &mut Outbound,
+        mut queued: Queued,
+        stalls: Option<&StallWatch>,
+    ) -> String {
         loop {
             let payload = tokio::select! {
                 Some(payload) = queued.messages.recv() => payload,
                 why = outbound.connection.closed() => return why.to_string(),
             };
             self.probe_requests.notify_one();
+            if let Some(stalls) = stalls {
+                stalls.on_write();
+            }
             let cost = outbox::cost_of(&payload);
             if let Err(why) = write(&mut outbound.stream, payload).await {
                 return why.to_string();

@@ -137,6 +137,36 @@ fn connect(nodes: [(&Records, Fingerprint, &Firewall); 2]) {
 }
 
 #[test]
+fn an_unacknowledged_message_moves_the_link_to_the_other_network() {
+    let ((key_a, a, seen), (key_b, b, _)) = (start("stall", "a"), start("stall", "b"));
+    let networks = [(); 2].map(|()| Firewall::between(a.addresses()[0], b.addresses()[0]));
+    let via = networks.iter().map(|network| network.address).collect();
+    networks[1].drop_if(|_| true);
+    for (records, fingerprint, addresses) in [(&b, key_a, Vec::new()), (&a, key_b, via)] {
+        let peer = Peer {
+            fingerprint,
+            addresses,
+        };
+        records.set_peers(Peers::from([(OTHER, peer)])).unwrap();
+    }
+    let next = || seen.recv_timeout(PATIENCE).unwrap();
+    while !matches!(next(), RecordEvent::Up { .. }) {}
+    networks[0].drop_if(|_| true);
+    networks[1].drop_if(|_| false);
+    // A late acknowledgement may hide the loss of one message, so more follow.
+    let why = loop {
+        let _down_already = a.send(OTHER, b"lost".to_vec());
+        if let Ok(RecordEvent::Down { why, .. }) = seen.recv_timeout(Duration::from_millis(200)) {
+            break why;
+        }
+    };
+    assert_eq!(why, "changed to another network");
+    assert!(matches!(next(), RecordEvent::Up { .. }));
+    let address = super::connected_address(&a, OTHER);
+    assert_eq!(address, Some(networks[1].address));
+}
+
+#[test]
 fn an_idle_connection_goes_down_during_a_short_outage_and_returns() {
     // The outage is shorter than the idle timeout that the accepting end offers.
     const OUTAGE: Duration = Duration::from_secs(18);

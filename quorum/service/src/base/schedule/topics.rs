@@ -38,6 +38,8 @@ impl Topics {
     pub(crate) const FITNESS: Self = Self(1 << 12);
     /// The gaps that a part has found.
     pub(crate) const GAPS: Self = Self(1 << 13);
+    /// This host's interfaces, and the addresses at which the peers respond.
+    pub(crate) const LINKS: Self = Self(1 << 14);
 
     /// Who is in the cluster, according to the database and the heartbeats.
     pub(crate) const CLUSTER: Self = Self(Self::DATABASE.0 | Self::STANDING.0 | Self::PEERS.0);

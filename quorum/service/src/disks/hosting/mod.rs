@@ -34,12 +34,14 @@ use quorum_core::change::Verb;
 use quorum_core::database::Database;
 use quorum_core::disks::hosted::{self, Layout};
 use quorum_core::ids::ClusterId;
+use quorum_core::internal::FoundAddresses;
 use quorum_core::membership::Role;
 use quorum_core::times::Times;
 use quorum_net::hosted::{Caller, DiskName, HostKind, Label, Probes};
 use quorum_net::identity::Identity;
 use quorum_net::seat::Seat;
 use std::cell::RefCell;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -216,6 +218,17 @@ impl Hosting {
         self.hosts(cx).sole_voter().cloned()
     }
 
+    /// Returns whether each address works, for the witnesses that respond and have several.
+    pub(crate) fn witness_links(&self, cx: &Context) -> Vec<(String, SocketAddr, bool)> {
+        let (hosts, mut links) = (self.hosts(cx), Vec::new());
+        for one in hosts.all.iter().filter(|one| one.node.is_none()) {
+            let addresses = self.probes.addresses(one.disk.fingerprint).into_iter();
+            let used = addresses.filter(|(at, _)| cx.node.views().serves_cluster(at.ip()));
+            links.extend(used.map(|(at, works)| (one.disk.host.clone(), at, works)));
+        }
+        links
+    }
+
     /// Returns the witnesses' versions, from their replies to this node's probes.
     pub(crate) fn witness_versions(&self, cx: &Context) -> Vec<MachineVersion> {
         let hosts = self.hosts(cx);
@@ -262,11 +275,12 @@ impl Hosting {
 }
 
 impl Part for Hosting {
-    type Uses<'a> = ();
+    /// The addresses at which nodes were found that have left their configured ones.
+    type Uses<'a> = &'a FoundAddresses;
 
     /// Keeps the hosted disks in sync with the database. A new node must get access to the disks
     /// before it needs them. An evicted node must lose access.
-    fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
+    fn handle(&mut self, cx: &mut Context, found: Self::Uses<'_>, wait: &mut Wait<'_>) {
         let at = now();
         self.caller.set_observer(wait.waker());
         let hosts = self.hosts(cx);
@@ -278,7 +292,19 @@ impl Part for Hosting {
         let roster = hosts.roster(cx.identity.fingerprint());
         self.own.poll(roster, self.is_in_use, wait);
         for one in &hosts.all {
-            self.caller.update_addresses(&one.disk);
+            let mut disk = one.disk.clone();
+            // If all nodes have moved, no owner can record their addresses without these disks.
+            for address in one
+                .node
+                .and_then(|node| found.get(&node))
+                .into_iter()
+                .flatten()
+            {
+                if !disk.addresses.contains(address) {
+                    disk.addresses.insert(0, *address);
+                }
+            }
+            self.caller.update_addresses(&disk);
         }
         let probed = hosts.candidates().filter(|one| self.is_serving(one));
         let probed = probed.map(|one| {

@@ -6,6 +6,7 @@ pub(crate) mod followed;
 pub(crate) mod host_rule;
 pub(crate) mod late_profile;
 pub(crate) mod log_damage;
+pub(crate) mod network;
 pub(crate) mod overdue;
 pub(crate) mod quorum_disk;
 mod resource_type;
@@ -37,6 +38,7 @@ pub(crate) enum Reporter {
     ResourceTypes,
     Evidence,
     Profile,
+    Networks,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -54,6 +56,7 @@ pub(crate) enum NodeFault {
     Teardown(teardown::Fault),
     Overdue(overdue::Fault),
     LateProfile(late_profile::Fault),
+    Network(network::Fault),
     /// A fault that a later version reports.
     Unknown,
     /// A fault whose `reason` is the name of the resource type that found it.
@@ -77,6 +80,7 @@ impl NodeFault {
             Self::ResourceType(fault) => fault.kind(),
             Self::Overdue(fault) => fault.probe.declaration().kind,
             Self::LateProfile(_) => Kind::ProfileChanging,
+            Self::Network(_) => Kind::NetworkLost,
             Self::Unknown => Kind::Unrecognized,
         }
     }
@@ -96,6 +100,7 @@ impl NodeFault {
             Self::ResourceType(fault) => fault,
             Self::Overdue(fault) => fault,
             Self::LateProfile(fault) => fault,
+            Self::Network(fault) => fault,
             Self::Unknown => &Unknown,
         }
     }
@@ -116,6 +121,7 @@ impl NodeFault {
             | Self::LogDamage(_)
             | Self::SlowDisk(_)
             | Self::LateProfile(_)
+            | Self::Network(_)
             | Self::Unknown => {
                 return None;
             }

@@ -1,0 +1,79 @@
+//! The wording of a lost address, link or network.
+
+use super::Describe;
+use serde::{Deserialize, Serialize};
+
+/// Maximum number of machines that a sentence names.
+const NAMES_MAX: usize = 5;
+
+/// `network` is absent for an address that is in none of the cluster's networks.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "fault", rename_all = "kebab-case")]
+pub(crate) enum Fault {
+    AddressMissing {
+        network: Option<String>,
+        address: String,
+    },
+    /// The host has another address in its place, as after a new DHCP lease.
+    AddressReplaced {
+        address: String,
+        /// All addresses that the node would have if it adopted the new one.
+        addresses: Vec<String>,
+    },
+    LinkDown {
+        network: Option<String>,
+        why: String,
+    },
+    /// Other machines respond only on another network.
+    Unreachable {
+        network: Option<String>,
+        machines: Vec<String>,
+    },
+}
+
+impl Describe for Fault {
+    fn topic(&self) -> &str {
+        "networks"
+    }
+
+    fn describe(&self, node: &str) -> String {
+        let name = |network: &Option<String>| match network {
+            Some(name) => format!("network {name}"),
+            None => "one of its networks".to_owned(),
+        };
+        match self {
+            Self::AddressMissing { network, address } => {
+                format!("{node} lacks its address {address} on {}", name(network))
+            }
+            Self::AddressReplaced { address, .. } => {
+                format!("{node} no longer has the address {address}")
+            }
+            Self::LinkDown { network, why } => {
+                format!("{node} is disconnected from {} ({why})", name(network))
+            }
+            Self::Unreachable { network, machines } => {
+                let (named, rest) = machines.split_at(machines.len().min(NAMES_MAX));
+                let more = match rest.len() {
+                    0 => String::new(),
+                    count => format!(" and {count} more"),
+                };
+                let named = named.join(", ");
+                format!("{node} cannot reach {named}{more} on {}", name(network))
+            }
+        }
+    }
+
+    fn next_step(&self, node: &str) -> String {
+        match self {
+            Self::AddressMissing { .. } => {
+                "check its cable, its switch and the interface's configuration".to_owned()
+            }
+            Self::AddressReplaced { addresses, .. } => format!(
+                "restore it, or run on {node}: qctl cluster start --address {}",
+                addresses.join(" --address ")
+            ),
+            Self::LinkDown { .. } => "check its cable and its switch".to_owned(),
+            Self::Unreachable { .. } => "check the switch, the VLAN and the firewalls".to_owned(),
+        }
+    }
+}

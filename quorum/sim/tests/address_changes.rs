@@ -1,0 +1,27 @@
+//! Random clusters that start with a network missing, and whose hosts change their addresses.
+
+use quorum_sim::cluster::Report;
+use quorum_sim::cluster::internal::run_with_address_changes;
+use std::collections::BTreeSet;
+
+/// `ADDRESS_SEEDS=N` plays more seeds.
+fn reports(is_searching: bool) -> impl Iterator<Item = (u64, Report)> {
+    let seeds = std::env::var("ADDRESS_SEEDS").map_or(3, |text| text.parse().expect("a number"));
+    (0..seeds).map(move |seed| (seed, run_with_address_changes(seed, is_searching)))
+}
+
+#[test]
+fn nodes_find_each_other_wherever_they_have_moved() {
+    let mut reached = BTreeSet::new();
+    for (seed, report) in reports(true) {
+        assert_eq!(report.violations, [""; 0], "seed {seed}");
+        reached.extend(report.counts.into_keys());
+    }
+    assert!(reached.contains("a peer is dialled at another address"));
+}
+
+#[test]
+fn the_checker_finds_nodes_that_dial_only_their_configured_addresses() {
+    let mut found = reports(false).flat_map(|(_, report)| report.violations);
+    assert!(found.any(|one| one.contains("do not find each other")));
+}
