@@ -210,7 +210,8 @@ fn offline_node_step(findings: &Findings, roll: Option<&RollStatus>, name: &str)
     }
     format!(
         "start {name}, or run qctl cluster start on it. If it is gone for good, replace it:\n\
-         qctl cluster invite --replaces {name} | ssh NEW qctl cluster join --name {name}\n\
+         qctl cluster invite --replaces {name}   (prints a token)\n\
+         qctl cluster join --name {name}   (on the new machine, which reads the token)\n\
          only if {name} gets no replacement: qctl node evict {name}"
     )
 }
