@@ -8,6 +8,7 @@ use quorum_sim::cluster::internal::script_with_profile_guards;
 /// Returns a script that needs `guard`, and what it prints only without it.
 const fn damage_without(guard: Guard) -> (&'static str, &'static str) {
     const RUNS_TWICE: &str = "VIOLATED web runs on";
+    const STALE: &str = "answers from";
     const CUT_OFF: &str = "nothing_moves_while_a_lease_is_extended";
     match guard {
         Guard::NothingMoves => (CUT_OFF, "web goes to a"),
@@ -22,6 +23,8 @@ const fn damage_without(guard: Guard) -> (&'static str, &'static str) {
         Guard::LeaseIsExtended => ("a_slow_disk_gets_a_slower_profile", "frozen: 1"),
         Guard::BeginningIsLogged => ("the_log_binds_a_node_that_lost_its_note", RUNS_TWICE),
         Guard::AllSwitchFirst => ("a_change_ends_after_every_restart", "has changed"),
+        Guard::LongestReadLeaseCounts => ("an_eviction_waits_for_the_longest_read_lease", STALE),
+        Guard::LeftNodeRejoins => ("a_node_that_has_left_sees_the_end", "awaits an owner"),
         Guard::LongestLeaseExpires => ("a_change_outlasts_the_last_extension", RUNS_TWICE),
     }
 }

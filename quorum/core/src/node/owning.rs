@@ -415,8 +415,9 @@ impl Node {
         };
         let others = self.membership.others().map(|other| other.node);
         let nodes = others.chain(self.unsettled.keys().copied());
+        let unbooked = self.unbooked_read_time();
         nodes
-            .map(|node| (node, book.act_lease_expiry(node)))
+            .map(|node| (node, book.act_lease_expiry(node) + unbooked))
             .collect()
     }
 }

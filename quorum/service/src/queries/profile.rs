@@ -271,7 +271,8 @@ fn disk_risk(times: &Times, node: &str, speed: DiskSpeed) -> Option<String> {
 
 fn document(cx: &Context, to: Profile, changed: bool, risks: Vec<String>) -> ProfileChange {
     let times = to.cluster_times(cx.times.mode);
-    let pause = RESTART_ALLOWANCE + times.discovery + times.turn() + profile_expiry_wait(&times);
+    let switch = cx.node.profile_switch_delay(now()) + RESTART_ALLOWANCE;
+    let pause = switch + times.discovery + times.turn() + profile_expiry_wait(&times);
     let progress = changing(&cx.node, now()).filter(|one| one.to == to.name());
     let is_done = !changed && progress.is_none();
     ProfileChange::from(Fields::<ProfileChange> {

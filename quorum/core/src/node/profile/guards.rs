@@ -27,4 +27,8 @@ quorum_protocol::guards! {
     StaleNodeFollows,
     /// A node stays restricted until the deadlines that it set under other times have passed.
     OwnLeasesExpire,
+    /// An eviction is applied everywhere only after the longest lease, from which a node may read.
+    LongestReadLeaseCounts,
+    /// A node that has left restarts even if it has the new times, to learn of the change's end.
+    LeftNodeRejoins,
 }

@@ -87,9 +87,14 @@ impl ProfileState {
 /// extension. A change ends this long after the last node has switched.
 #[must_use]
 pub fn expiry_wait(times: &ClusterTimes) -> Duration {
+    times.with_drift_margin(EXTENSION + longest_lease(times))
+}
+
+/// Returns the longest time from a grant to the freeze of a node's groups, under any profile.
+fn longest_lease(times: &ClusterTimes) -> Duration {
     let all = Profile::ALL.map(|profile| profile.cluster_times(times.mode));
-    let longest = all.iter().map(|one| one.lease + one.freeze_by_signals);
-    times.with_drift_margin(EXTENSION + longest.max().unwrap_or_default())
+    let spans = all.iter().map(|one| one.lease + one.freeze_by_signals);
+    spans.max().unwrap_or_default()
 }
 
 /// What a driver does for a change of the profile.
@@ -119,6 +124,9 @@ pub trait ProfileChanges {
 
     /// Returns how far a change has got, or `None` if none restricts this node.
     fn profile_progress(&self, now: Instant) -> Option<Progress>;
+
+    /// Returns for how long a recent eviction would keep a change from its switch.
+    fn profile_switch_delay(&self, now: Instant) -> Duration;
 
     /// Replaces the guards, to test that a disabled guard is detected.
     fn set_profile_guards(&mut self, guards: Guards);
@@ -168,6 +176,10 @@ impl ProfileChanges for Node {
         self.progress_at(now)
     }
 
+    fn profile_switch_delay(&self, now: Instant) -> Duration {
+        self.profile.eviction_cached_until.saturating_since(now)
+    }
+
     fn set_profile_guards(&mut self, guards: Guards) {
         self.profile.guards = guards;
     }
@@ -209,6 +221,15 @@ impl Node {
             lease.acts_until = Instant::ZERO;
         }
         lease
+    }
+
+    /// Returns how much longer than this owner has booked it another node may serve reads.
+    pub(super) fn unbooked_read_time(&self) -> Duration {
+        if !self.profile_forbids(Guard::LongestReadLeaseCounts) {
+            return Duration::ZERO;
+        }
+        let longest = self.times.with_drift_margin(longest_lease(&self.times));
+        longest.saturating_sub(self.times.lease)
     }
 
     /// Notices an eviction in `views`, which are about to replace the cached ones.
@@ -260,6 +281,7 @@ impl Node {
         };
         self.switch_if_agreed(now.at, change);
         self.announce(now.at);
+        self.rejoin_after_leaving(now.at);
         self.time_the_switch(now.at, change);
         self.log_profile_change(now, change);
     }
@@ -347,6 +369,15 @@ impl Node {
             self.profile.extended_until = now + EXTENSION;
         }
         self.profile.note = Some(Note::following(change, Stage::Switched));
+    }
+
+    /// Schedules the restart of a node that has left, and whose replica therefore stays behind.
+    fn rejoin_after_leaving(&mut self, now: Instant) {
+        let ProfileState { note, stored, .. } = self.profile;
+        let has_switched = note == stored && note.is_some_and(|it| it.stage == Stage::Switched);
+        if self.left && has_switched && self.obeys(Guard::LeftNodeRejoins) {
+            self.profile.restart_at.get_or_insert(now + RESTART_DELAY);
+        }
     }
 
     fn announce(&mut self, now: Instant) {
