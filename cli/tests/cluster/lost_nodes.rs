@@ -15,8 +15,13 @@ fn wait_for_cause(world: &World, cause: &str) {
 fn history_distinguishes_a_stall_from_a_restart() {
     let world = cluster_with_web_on_a();
     let move_to_b = || {
+        let moves = entries(&world, "a", "move").len();
         until("web to move", || {
             (world.run_line("a", "group move web b").code == 0).then_some(())
+        });
+        // An earlier loss would become a part of the move's outage.
+        until("the move's entry", || {
+            (entries(&world, "a", "move").len() > moves).then_some(())
         });
     };
     move_to_b();
