@@ -3,6 +3,7 @@
 use crate::client::host::Host;
 use qctl_toolkit::common::exit::Failure;
 use qctl_toolkit::common::words::quoted;
+use quorum_core::secret::SecretId;
 use quorum_core::views::configured_name;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -24,6 +25,9 @@ pub(super) fn shortened(names: &[String]) -> String {
 pub(super) struct Deletions {
     /// The secrets, which every node deletes.
     secrets: Vec<String>,
+    /// The file with the current value of each secret. The directory may also hold older ones.
+    #[serde(skip)]
+    secret_files: Vec<SecretId>,
     /// The directory with the secrets' values on a node.
     secrets_directory: String,
     /// The files whose copy in the cluster is deleted.
@@ -65,7 +69,13 @@ impl Deletions {
                 newest_on: node("node").or(node("last")).cloned(),
             })
         });
+        let versions = host.config("secrets")?;
+        let secret_files = versions.iter().filter_map(|(key, version)| {
+            let name = key.strip_prefix("secrets/")?.strip_suffix("/version")?;
+            SecretId::parse(&format!("{name}@{version}"))
+        });
         Ok(Self {
+            secret_files: secret_files.collect(),
             secrets: names("secrets", "version")?,
             secrets_directory: host.places().config.join("secrets").display().to_string(),
             followed_files: followed.collect(),
@@ -83,12 +93,16 @@ impl Deletions {
             )?;
             writeln!(
                 page,
-                "  to keep them, first run on a node: cp -a {dir} saved-secrets"
+                "  to keep them, first run on a node: cp -aT {dir} saved-secrets"
             )?;
-            writeln!(
-                page,
-                "  and in the next cluster: tail -n +2 saved-secrets/NAME@* | qctl secret set NAME"
-            )?;
+            writeln!(page, "  and in the next cluster:")?;
+            for file in &self.secret_files {
+                let name = file.name();
+                writeln!(
+                    page,
+                    "    tail -n +2 saved-secrets/{file} | qctl secret set {name}"
+                )?;
+            }
         }
         if !self.followed_files.is_empty() {
             self.write_files(page, "would delete   ")?;

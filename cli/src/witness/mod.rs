@@ -21,13 +21,14 @@ use quorum::service::node::ServeError;
 use quorum::service::requests::{DeleteConfig, GetHostedDisks, HostedDisks};
 use quorum_arbiter::internal::memory;
 use quorum_arbiter::internal::process_name::own_program;
+use quorum_net::listen::is_missing;
 use quorum_service::membership::founding::internal::present_key;
 use schemars::JsonSchema;
 use scsi::internal::files::{Readers, append_for};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -260,7 +261,13 @@ fn join(context: &mut Context, listen: &ListenArgs, host: &Host) -> Result<Exit,
         let next = format!("systemctl stop {UNIT}, then try again");
         return Err(Failure::new(Exit::Unsafe, message, next));
     }
-    for address in addresses.iter().filter(|_| !runs) {
+    // An address that stays may belong to a network that is down.
+    let may_be_missing = !addresses.iter().copied().all(is_missing);
+    let is_awaited = |one: &SocketAddr| {
+        let stays = former.as_ref().is_some_and(|it| it.listen.contains(one));
+        stays && may_be_missing && is_missing(*one)
+    };
+    for address in addresses.iter().filter(|one| !runs && !is_awaited(one)) {
         let next = "specify a local address and a free port: --address 10.0.0.3:3343";
         if address.port() == 0 || address.ip().is_unspecified() {
             return Err(Failure::usage(format!("no node can reach {address}"), next));

@@ -105,10 +105,7 @@ fn refusal_of_a_cloned_machine_names_the_original_node() {
     let world = World::cluster(&["a", "b"]);
     let (from, to) = (world.file("b").join("etc"), world.file("c").join("etc"));
     std::fs::create_dir_all(&to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        std::fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
-    }
+    std::fs::copy(from.join("node.key"), to.join("node.key")).unwrap();
     let token = world.invite("a", &[]);
     let joined = world.join("c", "c", &token);
     joined.refused(107, "has the same key as node b");

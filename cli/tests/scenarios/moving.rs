@@ -1,9 +1,11 @@
 //! Tests commands on a machine that is already a cluster member. Repeating a command changes
 //! nothing. The node keeps its membership record when its name or address changes.
 
+use crate::fixtures::witness::{hosted_disks, join_witness, two_nodes, wait_for_voters};
 use crate::namespace::{run_in_namespace, shell};
 use crate::world::{World, until};
 use serde_json::Value;
+use std::time::Duration;
 
 /// Returns the named node's entry in the node list that node `a` reports.
 fn node(world: &World, name: &str) -> Option<Value> {
@@ -165,4 +167,55 @@ fn one_named_peer_is_enough_after_all_nodes_have_moved() {
     // The owner is a, of which c learns only from b.
     start("c", format!("--address {c} --peer {b}")).done();
     until_all_are_healthy(&world, &hosts);
+}
+
+#[test]
+fn a_hosted_disk_is_dialled_at_a_named_address_but_not_at_a_proven_one() {
+    let world = two_nodes();
+    join_witness(&world, "c", &world.invite("a", &["--witness"])).done();
+    wait_for_voters(&world, "a", &["a", "b", "c"]);
+    for host in ["a", "b"] {
+        world.until_stored(host);
+    }
+    for host in ["c", "b", "a"] {
+        world.kill_host(host);
+    }
+    // With only one disk left, no owner can record the new address.
+    std::fs::remove_file(world.file("a/state/quorum-disk")).unwrap();
+    let _service = world.serve("a");
+    let address = new_address(&world, "b");
+    world.run_line("b", &format!("cluster start --address {address} --wait 1s"));
+    world.wait_for_event("a", &format!("also trying {address}"));
+    let responds = || {
+        let listed = hosted_disks(&world, "a");
+        let mut disks = listed["disks"].as_array().unwrap().iter();
+        disks.any(|disk| disk["host"] == "b" && disk["responds"] == true)
+    };
+    // Several probes fit into this time.
+    std::thread::sleep(Duration::from_secs(2));
+    assert!(!responds(), "a clone could be at that address");
+    world.run_line("a", &format!("cluster start --peer {address} --wait 1s"));
+    until("the disk to respond", || responds().then_some(()));
+}
+
+#[test]
+fn a_stopped_witness_joins_again_without_one_of_its_addresses() {
+    let test = "moving::a_stopped_witness_joins_again_without_one_of_its_addresses";
+    run_in_namespace(test, || {
+        shell("ip link set lo up");
+        let world = two_nodes();
+        let join = |options: &[&str]| {
+            let args = [&["witness", "join", "--name=c"], options].concat();
+            world.run_with_token("c", &args, &world.invite("a", &["--witness"]))
+        };
+        let (first, second) = (world.address("c"), "192.0.2.3:47000");
+        let both = ["--address", &first, "--address", second];
+        assert_ne!(join(&both).code, 0, "a new address must exist");
+        shell("ip address add 192.0.2.3/32 dev lo");
+        join(&both).done();
+        wait_for_voters(&world, "a", &["a", "b", "c"]);
+        world.kill_host("c");
+        shell("ip address del 192.0.2.3/32 dev lo");
+        join(&[]).done();
+    });
 }

@@ -92,6 +92,17 @@ fn each_invitation_brings_one_new_key() {
 }
 
 #[test]
+fn a_listed_machine_cannot_join_under_another_name() {
+    let world = World::cluster(&["a", "b"]);
+    let key = key_of(&world, "b/etc");
+    world.run_line("a", "node leave b").done();
+    let token = world.invite("a", &[]);
+    world.join("b", "d", &token).refused(107, "or name it b");
+    assert_eq!(key_of(&world, "b/etc"), key);
+    assert_eq!(world.join("b", "b", &token).done()["key"], "replaced");
+}
+
+#[test]
 fn a_witness_keeps_its_key_only_while_it_is_listed() {
     let world = with_witness();
     let key = key_of(&world, "c/etc/witness");
@@ -148,6 +159,11 @@ fn a_destruction_names_what_it_deletes_and_leaves_the_next_cluster_no_baseline()
     assert_eq!(plan["secrets"], json!(["db"]));
     assert_eq!(plan["followed_files"][0]["resource"], "web.service");
     assert_eq!(plan["followed_files"][0]["newest_on"], "a");
+    let page = world.text("a", "cluster destroy --dry-run");
+    let (_, advice) = page.split_once("tail -n +2 saved-secrets/").unwrap();
+    let (file, _) = advice.split_once(" | qctl secret set db").unwrap();
+    let saved = fs::read_to_string(world.file("a/etc/secrets").join(file)).unwrap();
+    assert!(saved.contains("hunter-1") && page.contains("cp -aT "));
 
     let key = key_of(&world, "a/etc");
     world.run_line("a", "cluster destroy --yes").done();

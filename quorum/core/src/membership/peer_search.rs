@@ -87,7 +87,7 @@ impl<Key: PartialEq> PeerSearch<Key> {
         times: &ClusterTimes,
         mut has_passed: impl FnMut(Instant) -> bool,
     ) -> FoundAddresses {
-        // By then, a node that is only cut off has frozen its groups.
+        // By then, a peer that needs a lease from this node has frozen its groups.
         let patience = times.lease + times.freeze_by_signals;
         let found = self.0.iter().filter_map(|(node, silent)| {
             let addresses = BTreeSet::from_iter(silent.named.iter().copied().chain(silent.proven));

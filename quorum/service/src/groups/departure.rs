@@ -15,6 +15,7 @@ impl Part for Departure {
     type Uses<'a> = Option<&'a mut Adoption>;
 
     fn handle(&mut self, cx: &mut Context, adoption: Self::Uses<'_>, wait: &mut Wait<'_>) {
+        // A rejection is not enough. A peer with an outdated replica also rejects a member.
         let is_out = cx.node.has_left() || cx.is_unlisted();
         // An evicted node gets no lease again, so its groups would stay frozen for ever.
         let is_final = has_applied_eviction(&cx.node) && cx.is_seeking();

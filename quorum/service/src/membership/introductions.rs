@@ -2,6 +2,9 @@
 //!
 //! An operator names one peer. That peer then reports where it reaches the others, so that one
 //! address is enough even if all nodes have moved.
+//!
+//! A clone proves its original's key too, and its copy of a hosted disk would vote a second time.
+//! An address that is only proven therefore serves heartbeats and records, and is never passed on.
 
 use super::links::Links;
 use crate::base::client::Ask;
@@ -31,17 +34,28 @@ pub(crate) struct Notification {
 #[derive(Default)]
 pub(super) struct Introductions {
     search: PeerSearch<Fingerprint>,
+    /// The same search without proofs.
+    named_search: PeerSearch<Fingerprint>,
     pub(super) found: FoundAddresses,
+    /// The part of `found` that stems from an operator or from another node's database.
+    named: FoundAddresses,
     /// The last notification to each peer that has moved.
     sent: BTreeMap<NodeNumber, Notification>,
     /// The requests that name a peer, each with the node that has responded at that address.
     identified: Results<(Ask, SocketAddr, io::Result<Option<NodeNumber>>)>,
 }
 
+impl Introductions {
+    fn name(&mut self, node: NodeNumber, addresses: &[SocketAddr]) {
+        self.search.name(node, addresses);
+        self.named_search.name(node, addresses);
+    }
+}
+
 impl Links {
-    /// Returns the addresses that are dialled in addition to the configured ones.
-    pub(crate) const fn found_addresses(&self) -> &FoundAddresses {
-        &self.introductions.found
+    /// Returns where hosted disks may be dialled in addition to their configured addresses.
+    pub(crate) const fn named_addresses(&self) -> &FoundAddresses {
+        &self.introductions.named
     }
 
     /// Handles a request that names a peer's address. A handshake shows which node is there.
@@ -65,7 +79,7 @@ impl Links {
 
     pub(crate) fn on_addresses(&mut self, notification: &Notification) {
         for (node, addresses) in &notification.reached {
-            self.introductions.search.name(NodeNumber(*node), addresses);
+            self.introductions.name(NodeNumber(*node), addresses);
         }
     }
 
@@ -75,26 +89,31 @@ impl Links {
 
     /// Dials the silent peers wherever they have been found.
     pub(super) fn search_peers(&mut self, cx: &mut Context, wait: &mut Wait<'_>) {
-        let Introductions {
-            search, identified, ..
-        } = &mut self.introductions;
+        let own = &mut self.introductions;
         let source_of = |node| self.incarnations.source_of(node);
         let peers = self.peers.iter();
         let peers = peers.map(|(node, peer)| (*node, peer.fingerprint, &peer.addresses[..]));
-        search.observe(now(), peers, &self.reachable, source_of);
-        for (ask, address, outcome) in identified.take(wait) {
+        let (at, working) = (now(), &self.reachable);
+        own.search.observe(at, peers.clone(), working, source_of);
+        own.named_search.observe(at, peers, working, |_| None);
+        for (ask, address, outcome) in own.identified.take(wait) {
             if let Ok(Some(node)) = outcome {
-                search.name(node, &[address]);
+                own.name(node, &[address]);
                 let node = cx.name_of(node);
                 ask.reply.answer(FoundPeer { node });
             } else {
                 ask.reply.fail(no_peer_error(cx, address, outcome.err()));
             }
         }
-        let mut found = search.found(&cx.times, |time| wait.has_passed(time));
-        for addresses in found.values_mut() {
-            addresses.retain(|one| cx.node.views().serves_cluster(one.ip()));
-        }
+        let [found, named] = [&own.search, &own.named_search].map(|search| {
+            let mut found = search.found(&cx.times, |time| wait.has_passed(time));
+            for addresses in found.values_mut() {
+                addresses.retain(|one| cx.node.views().serves_cluster(one.ip()));
+            }
+            found
+        });
+        cx.changed |= Topics::PEERS.only_if(named != own.named);
+        own.named = named;
         if found != self.introductions.found {
             self.log_new_addresses(cx, &found);
             self.introductions.found = found;
@@ -115,16 +134,20 @@ impl Links {
         }
     }
 
-    /// Reports to each peer that has moved where this node reaches the others.
+    /// Reports to each peer that has moved the configured and named addresses that work.
     fn introduce_peers(&mut self, cx: &mut Context) {
-        let Introductions { found, sent, .. } = &mut self.introductions;
+        let Introductions {
+            found, named, sent, ..
+        } = &mut self.introductions;
         sent.retain(|node, _| found.contains_key(node));
         if found.is_empty() {
             return;
         }
-        let reached = self.dialled.iter().filter_map(|(node, peer)| {
+        let reached = self.peers.iter().filter_map(|(node, peer)| {
             let works = |address: &SocketAddr| self.reachable.contains(&(*node, *address));
-            let addresses = Vec::from_iter(peer.addresses.iter().copied().filter(works));
+            let named = named.get(node).into_iter().flatten();
+            let addresses = peer.addresses.iter().chain(named).copied();
+            let addresses = Vec::from_iter(addresses.filter(works));
             (!addresses.is_empty()).then_some((node.0, addresses))
         });
         let notification = Notification {

@@ -54,8 +54,6 @@ pub(crate) struct Links {
     beats: Beats,
     /// The nodes that `beats` and `records` currently accept, with their configured addresses.
     pub(super) peers: Peers,
-    /// The same nodes, with all addresses at which they are dialled.
-    pub(super) dialled: Peers,
     pub(super) introductions: Introductions,
     /// Whether `peers` has replaced the list with which the endpoints started.
     are_peers_set: bool,
@@ -86,7 +84,6 @@ impl Links {
         Self {
             beats,
             peers: Peers::new(),
-            dialled: Peers::new(),
             introductions: Introductions::default(),
             are_peers_set: false,
             watched: BTreeSet::new(),
@@ -376,7 +373,7 @@ impl Links {
     }
 
     /// Passes the peers to both endpoints, with their configured and their found addresses.
-    pub(super) fn dial_peers(&mut self, cx: &Context) {
+    pub(super) fn dial_peers(&self, cx: &Context) {
         let mut peers = self.peers.clone();
         for (node, peer) in &mut peers {
             for address in self.introductions.found.get(node).into_iter().flatten() {
@@ -390,7 +387,6 @@ impl Links {
             cx.journal
                 .log_event(event_text::trouble_event("network", why.to_string()));
         }
-        self.dialled = peers;
     }
 
     /// Returns the addresses at which the database places a peer.

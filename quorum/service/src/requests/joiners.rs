@@ -135,6 +135,19 @@ fn admission_verb(cx: &Context, invitations: &Invitations, waiting: &WaitingJoin
         .map(ToString::to_string)
         .collect();
     let replaces = invitations.replaced_by(key).as_ref() == Some(&node);
+    let others = views.nodes.values();
+    let mut other_keys = others
+        .filter(|other| other.name != node && !other.evicted)
+        .filter_map(|other| other.fingerprint.as_ref());
+    if let Some(shared) = other_keys.find(|key| waiting.former_keys.contains(key)) {
+        // The owner refuses this key. A new one would pass, and leave the other node's key valid.
+        return Verb::AdmitNode {
+            node,
+            fingerprint: shared.clone(),
+            addresses,
+            replaces,
+        };
+    }
     let listed = views
         .nodes
         .get(&node)

@@ -76,7 +76,7 @@ impl Service {
         timers.run(at, cx, &mut self.profile, ());
         timers.run(at, cx, &mut self.stored, ());
         timers.run(at, cx, &mut self.disks, ());
-        timers.run(at, cx, &mut self.hosting, self.links.found_addresses());
+        timers.run(at, cx, &mut self.hosting, self.links.named_addresses());
         timers.run(at, cx, &mut self.watchdog, &self.hosting);
         timers.run(at, cx, &mut self.fence_agents, ());
         timers.run(at, cx, &mut self.roll_worker, ());

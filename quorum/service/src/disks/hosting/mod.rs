@@ -275,12 +275,13 @@ impl Hosting {
 }
 
 impl Part for Hosting {
-    /// The addresses at which nodes were found that have left their configured ones.
+    /// The addresses that were named for nodes that have moved. A proof of the key is not enough,
+    /// because a clone's disk would then vote in addition to its original.
     type Uses<'a> = &'a FoundAddresses;
 
     /// Keeps the hosted disks in sync with the database. A new node must get access to the disks
     /// before it needs them. An evicted node must lose access.
-    fn handle(&mut self, cx: &mut Context, found: Self::Uses<'_>, wait: &mut Wait<'_>) {
+    fn handle(&mut self, cx: &mut Context, named: Self::Uses<'_>, wait: &mut Wait<'_>) {
         let at = now();
         self.caller.set_observer(wait.waker());
         let hosts = self.hosts(cx);
@@ -296,7 +297,7 @@ impl Part for Hosting {
             // If all nodes have moved, no owner can record their addresses without these disks.
             for address in one
                 .node
-                .and_then(|node| found.get(&node))
+                .and_then(|node| named.get(&node))
                 .into_iter()
                 .flatten()
             {
