@@ -72,7 +72,7 @@ pub(crate) fn on_join_request(
             "{OTHER_CLUSTER} (not {cluster}), and cannot reach any of its nodes"
         ));
     }
-    if let Some(why) = shared_initiator(cx, &joiner, &request.name, &initiators) {
+    if let Some(why) = shared_initiator(cx, &joiner, &former_keys, &request.name, &initiators) {
         return joiner.refuse(&why);
     }
     let until = now() + EVICTION_TIMEOUT;
@@ -91,12 +91,14 @@ pub(crate) fn on_join_request(
 fn shared_initiator(
     cx: &Context,
     joiner: &InvitedJoiner,
+    former_keys: &[String],
     name: &str,
     initiators: &Initiators,
 ) -> Option<String> {
-    let fingerprint = Some(joiner.fingerprint().to_string());
+    let presented = joiner.fingerprint().to_string();
+    let is_own = |key: &String| *key == presented || former_keys.contains(key);
     let (node, initiator) = node_faults::sharers_of(cx, initiators)
-        .find(|(node, _)| node.name != name && node.fingerprint != fingerprint)?;
+        .find(|(node, _)| node.name != name && !node.fingerprint.as_ref().is_some_and(is_own))?;
     Some(format!(
         "{} already uses the initiator {initiator}, so a disk could not tell the two machines \
          apart; give this one its own initiator name or NVMe host ID",
