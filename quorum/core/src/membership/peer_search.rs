@@ -1,8 +1,8 @@
 //! Decides where else to dial a peer whose configured addresses do not respond.
 //!
-//! A node learns of new addresses from the database, which it receives over the very connection that
-//! needs them. It therefore also dials the address from which the peer has proven its key, and those
-//! that an operator or another node has named.
+//! A node learns of new addresses from the database, which it receives over the connection that
+//! needs them. It therefore also dials the address from which the peer has proven its key, and
+//! those that an operator or another node has named.
 //!
 //! Invariants:
 //! * nothing else is dialled until all configured addresses have been silent for longer than a

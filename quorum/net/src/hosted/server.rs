@@ -73,7 +73,7 @@ struct OpenConnection {
     requests: Arc<RequestCount>,
 }
 
-/// Counts the requests that a connection has begun. It takes no lock, because leases depend on them.
+/// Counts the requests that a connection has begun. It takes no lock, as leases depend on them.
 #[derive(Default)]
 struct RequestCount(AtomicU64);
 

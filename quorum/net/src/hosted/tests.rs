@@ -486,7 +486,7 @@ fn a_request_is_withdrawn_only_if_the_host_has_not_begun_it() {
     let until = Instant::now() + TIMEOUT;
     let connect = || super::dial::Dial::start(&world.caller, &world.name()).wait(until);
     let [mut answered, mut lost, mut new] = [(); 3].map(|()| connect().unwrap());
-    let request = super::wire::Request::ClearTaskSet;
+    let request = Request::ClearTaskSet;
     answered.exchange(&request, until, None).unwrap();
     assert!(!new.retire(&answered, until).unwrap());
     assert!(answered.exchange(&request, until, None).is_err());

@@ -253,7 +253,7 @@ impl Links {
                     self.reachable.insert((node, address));
                 } else {
                     self.reachable.remove(&(node, address));
-                    // A connection on the failed network would time out late, or never if it is idle.
+                    // A connection on the failed network would time out late, or never if idle.
                     if connected_address(&cx.records, node).is_none_or(|at| at.ip() == address.ip())
                         && self.reachable.iter().any(|(other, _)| *other == node)
                     {

@@ -1,4 +1,4 @@
-//! Random runs in which hosts change their addresses and networks go missing, among the usual faults.
+//! Random runs with changed addresses and missing networks, among the usual faults.
 //!
 //! Each host has an address in two networks, and dials a peer where its own replica and its
 //! [`PeerSearch`] say. Heartbeats pass if either end dials the other, and messages only if both do.
@@ -124,7 +124,7 @@ impl Addresses {
     }
 
     /// Returns a host's addresses in a replica. The simulated admission names only the first one
-    /// that the host ever had, so it stands for both. An invitation supplies those of unlisted hosts.
+    /// that the host ever had, so it stands for both. Unlisted hosts count as known.
     fn configured(&self, views: &Views, host: u8) -> Vec<SocketAddr> {
         match listed(views, host) {
             None => self.of(host).into(),

@@ -72,7 +72,7 @@ impl Describe for Fault {
                 "restore it, or run on {node}: qctl cluster start --address {}",
                 addresses.join(" --address ")
             ),
-            Self::LinkDown { .. } => "check its cable and its switch".to_owned(),
+            Self::LinkDown { .. } => "repair the link".to_owned(),
             Self::Unreachable { .. } => "check the switch, the VLAN and the firewalls".to_owned(),
         }
     }
