@@ -261,7 +261,8 @@ fn beginning_after(previous: &Superblock, last: Option<&Term>, node: u32) -> Beg
         }
         Some(_) | None => (previous.owner.node, previous.parked),
     };
-    if previous.epoch == Epoch(0) {
+    let is_only_salvaged = last.is_none() && (previous.epoch, owner) == (Epoch(1), 0);
+    if previous.epoch == Epoch(0) || is_only_salvaged {
         Beginning::First
     } else if owner == node {
         Beginning::Restart

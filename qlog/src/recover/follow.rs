@@ -55,6 +55,8 @@ struct View {
     fingerprint: Option<Aligned>,
     /// The catalogue behind the reader's state. It lags while the newest is not confirmed.
     catalogue: Option<CatalogueRef>,
+    /// The last epoch that is known to have used `catalogue`, if that lags.
+    lags_in: Option<Epoch>,
     /// The newest catalogue when the whole log was read. An earlier epoch may have written it.
     inherited: Option<CatalogueRef>,
     /// A checkpoint that only repeats the records, until the reader has checked that it restores.
@@ -187,8 +189,10 @@ impl Follower {
     pub fn settled_below(&self) -> Epoch {
         let is_proved = |view: &&View| {
             let has_frame = view.cursor.is_some_and(|it| it.expected.number > 0);
-            (has_frame || view.superblock.clean.is_some())
-                && view.catalogue == view.superblock.catalogues[0]
+            // An unconfirmed checkpoint of this term holds no unknown change of an earlier one.
+            let has_earlier_changes = view.catalogue == view.superblock.catalogues[0]
+                || view.lags_in >= Some(terms::current(&view.superblock).0);
+            (has_frame || view.superblock.clean.is_some()) && has_earlier_changes
         };
         let view = self.0.as_ref().filter(is_proved);
         view.map_or(Epoch(0), |view| terms::current(&view.superblock).0)
@@ -238,6 +242,7 @@ impl View {
     ) -> Result<Self, OpenError> {
         let (mut contents, chain) = Contents::read(storage, superblock, known)?;
         let end = chain.next.max(contents.covered.next());
+        let mut lags_in = None;
         if known.is_none_or(|known| known.catalogue != contents.catalogue)
             && let Some(earlier) = before_unconfirmed_checkpoint(storage, superblock, end)
             // If that cannot be read, no power cut can bring it back either.
@@ -245,7 +250,7 @@ impl View {
             && chain.next == end
             && !confirmed.used_fallback
         {
-            contents = confirmed;
+            (contents, lags_in) = (confirmed, Some(earlier.epoch));
         }
         let confirmed_before = known.map_or(Lsn(1), |known| known.confirmed);
         if end < confirmed_before {
@@ -265,6 +270,7 @@ impl View {
             superblock: superblock.clone(),
             fingerprint: None,
             catalogue: contents.catalogue,
+            lags_in,
             inherited: superblock.catalogues[0],
             summary: None,
             base: contents.base,
@@ -311,6 +317,7 @@ impl View {
     fn adopt_checkpoint(&mut self, storage: &CheckedReads<'_>) -> Option<()> {
         let earlier = before_unconfirmed_checkpoint(storage, &self.superblock, self.end);
         let reference = earlier.as_ref().unwrap_or(&self.superblock).catalogues[0];
+        self.lags_in = earlier.as_ref().map(|earlier| earlier.epoch);
         if reference == self.catalogue {
             return Some(());
         }

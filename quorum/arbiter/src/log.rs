@@ -168,10 +168,12 @@ fn claim_with_proof<S: Storage, R>(
         ownership.check()?;
         let error = match open() {
             Ok((mut found, replayed)) => {
-                let observed = ownership.facts().observations();
+                let facts = ownership.facts().claimed_at(now());
+                let observed = facts.observations();
                 record_term(&mut found, claimant(ownership, node), observed, value);
                 match begin_log_epoch(found, ownership, proof, cluster, node) {
                     Ok((log, notes)) => {
+                        ownership.set_facts(facts);
                         return Ok(Claimed {
                             log,
                             replay: replayed,

@@ -72,6 +72,18 @@ fn claim_names_what_has_failed_and_a_lost_ownership_stays_lost() {
 }
 
 #[test]
+fn claim_that_cannot_be_written_says_so_and_can_be_repeated() {
+    let world = World::new();
+    world.create_log("alpha");
+    let mut owner = world.start(1);
+    let ownership = owner.wait_until_held();
+    let read_only = || Ok(world.lun("n1").reader());
+    let refused = claim(read_only, &ownership, "alpha", 1, || ());
+    assert!(matches!(refused, Err(LogError::Claim(_))));
+    assert_eq!(claim_log(&world, &ownership).unwrap().log.epoch().0, 1);
+}
+
+#[test]
 fn label_must_match_only_where_it_says_something() {
     let [own, other] = [Profile::Default, Profile::Fast].map(|it| it.times(Mode::Persistent));
     let check = |name: &str, times| {

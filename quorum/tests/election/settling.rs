@@ -52,6 +52,35 @@ fn last_commit_of_a_dead_leader_is_settled_as_stored() {
 }
 
 #[test]
+fn running_follower_settles_after_a_checkpoint_that_no_record_follows() {
+    let disk = Disk::new().unwrap();
+    let (leader, follower) = (ok(node(&disk, 1).campaign()), node(&disk, 3));
+    let earlier = ok(leader.commit_with_position("+", |_| ()));
+    ok(follower.read_at(earlier.position, |_| ()));
+    let commit = InDoubt::new(leader.fencing_number(), None);
+    ok(leader.resign());
+    // The follower must not see the next term before its checkpoint.
+    disk.cut(3, 0);
+    let successor = ok(node(&disk, 2).campaign());
+    ok(successor.checkpoint());
+    disk.repair(3);
+    assert_eq!(ok(follower.settle(commit, |count| count.0)).value, 1);
+}
+
+#[test]
+fn new_follower_settles_after_a_checkpoint_that_no_record_follows() {
+    let disk = Disk::new().unwrap();
+    let leader = ok(node(&disk, 1).campaign());
+    ok(add(&leader));
+    let commit = InDoubt::new(leader.fencing_number(), None);
+    ok(leader.resign());
+    let successor = ok(node(&disk, 2).campaign());
+    ok(successor.checkpoint());
+    let follower = node(&disk, 3);
+    assert_eq!(ok(follower.settle(commit, |count| count.0)).value, 1);
+}
+
+#[test]
 fn commit_whose_closure_panicked_is_settled_within_its_term() {
     let disk = Disk::new().unwrap();
     let (leader, follower) = (ok(node(&disk, 1).campaign()), node(&disk, 2));

@@ -94,9 +94,12 @@ fn pid_text(pid: Option<u32>) -> String {
 pub(crate) struct NexusLocks {
     runtime_dir: PathBuf,
     wwid: String,
-    held: Mutex<BTreeMap<String, NexusLock>>,
     /// The locks of iSCSI sessions, by target and nexus. A command does not inherit them.
+    ///
+    /// Declared before `held`, so that it is dropped first. Otherwise `SessionLocks::keep_former`
+    /// could find a nexus lock free while its session lock is still taken.
     sessions: BTreeMap<String, NexusLock>,
+    held: Mutex<BTreeMap<String, NexusLock>>,
 }
 
 impl NexusLocks {
@@ -104,8 +107,8 @@ impl NexusLocks {
         Self {
             runtime_dir: runtime_dir.to_owned(),
             wwid: wwid.to_owned(),
-            held: Mutex::default(),
             sessions: BTreeMap::new(),
+            held: Mutex::default(),
         }
     }
 

@@ -82,7 +82,7 @@ impl qlog::Proof for Ownership {
 
 #[derive(Debug)]
 struct Shared {
-    facts: TermFacts,
+    facts: Mutex<TermFacts>,
     state: Mutex<TermState>,
     changed: Condvar,
 }
@@ -97,7 +97,7 @@ fn fenced_error(state: &TermState, at: Instant) -> Fenced {
 impl Ownership {
     pub(super) fn new(term: u64, state: TermState, facts: TermFacts) -> Self {
         let shared = Shared {
-            facts,
+            facts: Mutex::new(facts),
             state: Mutex::new(state),
             changed: Condvar::new(),
         };
@@ -109,7 +109,20 @@ impl Ownership {
     }
 
     pub(crate) fn facts(&self) -> TermFacts {
-        self.shared.facts
+        *self
+            .shared
+            .facts
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Keeps the facts that a claim of the log has recorded.
+    pub(crate) fn set_facts(&self, facts: TermFacts) {
+        *self
+            .shared
+            .facts
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = facts;
     }
 
     /// Checks that the caller may still act as the owner. Call this immediately before every

@@ -14,6 +14,8 @@ pub(crate) struct TermFacts {
     /// Random bits by which a log recognises a further claim of this term.
     pub(crate) id: u64,
     pauses: Pauses,
+    /// The start of a pause that no claim has recorded yet. Work stays frozen until one does.
+    paused_since: Option<Instant>,
     predecessor: Option<(Key, Instant)>,
 }
 
@@ -23,19 +25,32 @@ impl TermFacts {
         Self {
             id: RandomState::new().hash_one(()),
             pauses: Pauses::default(),
+            paused_since: None,
             predecessor: challenges.last_defended,
         }
     }
 
     /// Describes a term that resumes `lapsed` at `now`. For the history, both are one term.
     pub(super) fn resuming(lapsed: &Ownership, now: Instant) -> Self {
-        let (facts, span) = (lapsed.facts(), now.saturating_since(lapsed.proved_until()));
-        let ms = u32::try_from(span.as_millis()).unwrap_or(u32::MAX);
-        let pauses = Pauses {
-            count: facts.pauses.count.saturating_add(1),
-            total_ms: facts.pauses.total_ms.saturating_add(ms),
-        };
-        Self { pauses, ..facts }
+        lapsed.facts().paused_between(lapsed.proved_until(), now)
+    }
+
+    fn paused_between(mut self, lapse: Instant, now: Instant) -> Self {
+        self.pauses.count = self.pauses.count.saturating_add(1);
+        self.paused_since = self.paused_since.or(Some(lapse));
+        Self {
+            paused_since: Some(now),
+            ..self.claimed_at(now)
+        }
+    }
+
+    /// Returns the facts after a claim at `now`, which ends a pause.
+    pub(crate) fn claimed_at(mut self, now: Instant) -> Self {
+        if let Some(since) = self.paused_since.take() {
+            let ms = u32::try_from(now.saturating_since(since).as_millis()).unwrap_or(u32::MAX);
+            self.pauses.total_ms = self.pauses.total_ms.saturating_add(ms);
+        }
+        self
     }
 
     pub(crate) fn observations(&self) -> Observations {
@@ -75,5 +90,23 @@ impl Challenges {
                 .filter(|key| Some(*key) == key_of(holder));
             self.last_defended = (defender.zip(self.registered_at.take())).or(self.last_defended);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Challenges, Instant, TermFacts};
+    use std::time::Duration;
+
+    #[test]
+    fn pause_lasts_until_the_first_claim_after_it() {
+        let at = |ms| Instant::ZERO + Duration::from_millis(ms);
+        let resumed = TermFacts::new(&Challenges::default()).paused_between(at(100), at(300));
+        let claimed = resumed.claimed_at(at(700));
+        assert_eq!((claimed.pauses.count, claimed.pauses.total_ms), (1, 600));
+        assert_eq!(claimed.claimed_at(at(9000)).pauses, claimed.pauses);
+        // The proof lapses again before the log is claimed.
+        let twice = resumed.paused_between(at(500), at(800)).claimed_at(at(900));
+        assert_eq!((twice.pauses.count, twice.pauses.total_ms), (2, 800));
     }
 }

@@ -139,7 +139,9 @@ impl Builder {
     ///
     /// The timeout, though not less than a second, also limits each closure and each
     /// [`State::apply`] of a new record. A leader that exceeds it loses the lead with
-    /// [`ErrorKind::Host`], however often it is fed, and does not acknowledge that record.
+    /// [`ErrorKind::Host`], however often it is fed. The limit is checked periodically, so a call
+    /// that ends just after it may pass. Once a check has found the excess, the leader does not
+    /// acknowledge that record.
     ///
     /// What was acknowledged can always be replayed: `open` and a waiting campaign wait for a slow
     /// replay, and only warn. While a node holds the disk, each call in a replay, a snapshot or a

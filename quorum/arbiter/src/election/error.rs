@@ -99,7 +99,8 @@ impl Error {
 
     /// Returns what [`Election::settle`](super::Election::settle) needs after
     /// [`ErrorKind::OutcomeUnknown`]. It is `None` for all other errors, and if a closure waited
-    /// for its own election, in which case the operation has not even begun.
+    /// for its own election, in which case the operation stays queued and normally takes effect
+    /// after the closure returns. `None` alone therefore does not mean that nothing is stored.
     #[must_use]
     pub const fn in_doubt(&self) -> Option<InDoubt> {
         self.in_doubt

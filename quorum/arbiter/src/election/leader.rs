@@ -88,8 +88,9 @@ impl<S: State + 'static> Leader<S> {
     /// follower restores the snapshot, and one that cannot fails with [`ErrorKind::BadLog`].
     ///
     /// # Errors
-    /// [`ErrorKind::Rejected`] if the snapshot is too large or cannot be restored. Any other error
-    /// is [transient](Error::is_transient). No error changes the state.
+    /// [`ErrorKind::Rejected`] if the snapshot is too large or cannot be restored, and
+    /// [`ErrorKind::InvalidInput`] if a closure of this election waits for the result. Any other
+    /// error is [transient](Error::is_transient). No error changes the state.
     pub fn checkpoint(&self) -> Pending<Result<(), Error>> {
         self.submit_without_record(Work::Checkpoint, |_| ())
     }
@@ -98,7 +99,8 @@ impl<S: State + 'static> Leader<S> {
     /// acknowledged. This sends nothing to the disk. `view` must only compute its result.
     ///
     /// # Errors
-    /// [`ErrorKind::NotLeader`], [`ErrorKind::Busy`], or [`ErrorKind::Host`] if `view` panics.
+    /// [`ErrorKind::NotLeader`], [`ErrorKind::Busy`], [`ErrorKind::Host`] if `view` panics, or
+    /// [`ErrorKind::InvalidInput`] if a closure of this election waits for the result.
     pub fn read<T: Send + 'static>(
         &self,
         view: impl FnOnce(&S) -> T + Send + 'static,

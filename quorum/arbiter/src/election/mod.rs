@@ -153,7 +153,7 @@ impl<S: State + 'static> Election<S> {
     ///
     /// ```
     /// # use quorum_arbiter as quorum;
-    /// use quorum::election::{Election, Error, Leader, State};
+    /// use quorum::election::{Election, Error, ErrorKind, Leader, State};
     ///
     /// /// Another thread campaigns again when the term ends.
     /// fn is_stored<S: State + 'static>(
@@ -167,6 +167,8 @@ impl<S: State + 'static> Election<S> {
     ///     };
     ///     match error.in_doubt() {
     ///         Some(commit) => Ok(election.settle(commit, has_record).wait()?.value),
+    ///         // A closure has waited for its own election. The record is still queued.
+    ///         None if error.kind() == ErrorKind::OutcomeUnknown => Err(error),
     ///         None => Ok(false),
     ///     }
     /// }

@@ -11,6 +11,7 @@ use quorum_arbiter::keeper::{
 };
 use quorum_protocol::tenancy::internal::FreezeInput;
 use quorum_protocol::tenancy::{Input, Phase};
+use std::fs::{File, read_to_string};
 use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 
@@ -58,7 +59,7 @@ impl Session<'_> {
     /// Returns a cgroup for the command, if this host allows one. It serves to freeze the command,
     /// and lets the next start end what is left of it.
     fn command_cgroup(&mut self) -> Option<Cgroup> {
-        let cgroup = own_cgroup().and_then(|own| own.child(&CGROUP_NAME).ok());
+        let cgroup = own_cgroup().and_then(|own| enterable_child(&own, &CGROUP_NAME));
         if cgroup.is_none() && self.args.freeze_for.is_some() {
             self.print_remark(
                 "cannot create a cgroup, so the command will be frozen with SIGSTOP, which any \
@@ -192,9 +193,50 @@ impl Session<'_> {
 
 /// Returns this process's cgroup. Below it, the command stays within its unit's limits.
 fn own_cgroup() -> Option<Cgroup> {
-    let listed = std::fs::read_to_string("/proc/self/cgroup").ok()?;
+    let listed = read_to_string("/proc/self/cgroup").ok()?;
     let path = listed.lines().find_map(|line| line.strip_prefix("0::/"))?;
     let own = Cgroup::at(Cgroup::root()?.directory().join(path));
     // In a container, the mount may show another part of the hierarchy.
     own.own_processes().contains(&Pid::this()).then_some(own)
+}
+
+/// Creates the child `name` of `own`, unless a process of `own` could not move there.
+fn enterable_child(own: &Cgroup, name: &str) -> Option<Cgroup> {
+    let child = own.child(name).ok()?;
+    if can_move(own, &child) {
+        return Some(child);
+    }
+    let _best_effort = child.remove();
+    None
+}
+
+/// A child of a threaded cgroup is `domain invalid`, and accepts no process. A move also needs
+/// write access to `cgroup.procs` of the common ancestor, which is the parent.
+fn can_move(parent: &Cgroup, child: &Cgroup) -> bool {
+    let kind = read_to_string(child.directory().join("cgroup.type"));
+    let procs = parent.directory().join("cgroup.procs");
+    kind.is_ok_and(|kind| kind.trim() == "domain")
+        && File::options().write(true).open(procs).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Cgroup, can_move};
+    use std::fs::{create_dir_all, remove_dir_all, remove_file, write};
+
+    #[test]
+    fn command_moves_only_to_a_domain_below_a_writable_parent() {
+        let top = std::env::temp_dir().join(format!("qctl-can-move-{}", std::process::id()));
+        let (parent, child) = (Cgroup::at(top.clone()), Cgroup::at(top.join("child")));
+        let (procs, kind) = (top.join("cgroup.procs"), top.join("child/cgroup.type"));
+        create_dir_all(child.directory()).unwrap();
+        write(&procs, "").unwrap();
+        write(&kind, "domain invalid\n").unwrap();
+        assert!(!can_move(&parent, &child));
+        write(&kind, "domain\n").unwrap();
+        assert!(can_move(&parent, &child));
+        remove_file(&procs).unwrap();
+        assert!(!can_move(&parent, &child));
+        remove_dir_all(&top).unwrap();
+    }
 }

@@ -10,6 +10,7 @@
 //! | `actions` | executes outputs on the arbiter, the disk and the service manager |
 //! | `closed` | a disk that stays reserved after this node has stopped |
 //! | `command` | the command that runs while this node owns the disk |
+//! | `epochs` | a log that was replaced by an older one |
 //! | `freeze` | freezing and thawing that command |
 //! | `hand_over` | an operator's request to give the disk to a named node |
 //! | `start` | prerequisites for starting |
@@ -25,6 +26,7 @@
 mod actions;
 mod closed;
 mod command;
+mod epochs;
 mod freeze;
 mod hand_over;
 mod start;
@@ -473,6 +475,9 @@ impl Session<'_> {
                     next_lsn: claim.next.to_string(),
                     notes: claim.notes.clone(),
                 });
+                if let Some(warning) = epochs::record_claim(claim.log.epoch().0) {
+                    self.print_remark(&warning);
+                }
                 Input::LogClaimed
             }
             Err(error) => Input::LogFailed {
