@@ -112,6 +112,28 @@ fn node_that_has_stopped_or_given_up_is_not_waiting() {
     });
 }
 
+#[test]
+fn lone_owner_explains_why_no_node_can_take_the_disk() {
+    retry_if_late(|| {
+        let world = World::new();
+        let mut owner = world.start(1, &[], &["sleep", "1000"]);
+        owner.until("command-started");
+        until_waiting(&world, 1, &[]);
+        for (to, words) in [(1, "already owns the disk"), (2, "after a few seconds")] {
+            let (code, text) = hand_over(&world, 1, to);
+            assert_eq!(code, Some(105), "{text}");
+            assert!(text.contains(words), "{text}");
+        }
+        let output = world.disk_verb(&["hand-over", &world.disk(1), "--within=100ms"]);
+        let warning = String::from_utf8(output.stderr).unwrap();
+        assert!(
+            warning.contains("no node is known to be waiting"),
+            "{warning}"
+        );
+        assert_eq!(owner.until("stopped")["reason"], "released");
+    });
+}
+
 // ---------------------------------------------------------------- elections
 
 #[derive(Default)]

@@ -155,3 +155,35 @@ fn text_events_can_show_the_time_of_day() {
         );
     });
 }
+
+#[test]
+fn salvage_warns_only_while_the_log_may_have_an_owner() {
+    retry_if_late(|| {
+        let world = World::new();
+        world.create_log("qctl");
+        let salvage = |name: &str, option: &str| {
+            let (log, new) = (world.disk(9), world.file(name));
+            let words = [
+                "--json",
+                "log",
+                "salvage",
+                &log,
+                new.to_str().unwrap(),
+                option,
+            ];
+            serde_json::from_str::<Value>(&qctl(&words)).unwrap()
+        };
+        let owner = start_command(&world, 1, LOG);
+        let (plan, report) = (salvage("live", "--dry-run"), salvage("live", "--yes"));
+        end_by(owner, Signal::SIGTERM);
+        let warning = report["warning"].as_str().unwrap();
+        assert!(warning.contains("node 1 (key "), "{warning}");
+        assert!(
+            plan["remarks"]
+                .as_array()
+                .unwrap()
+                .contains(&report["warning"])
+        );
+        assert!(salvage("stopped", "--yes")["warning"].is_null());
+    });
+}

@@ -1,6 +1,6 @@
 //! A command with a log through pauses of the target.
 
-use super::world::{Disk, Kind, RunningProcess};
+use super::world::{Disk, Kind, RunningProcess, until};
 use crate::lateness::{retry_if_late, retry_timing_option};
 use nix::sys::signal::Signal;
 use serde_json::json;
@@ -93,6 +93,26 @@ fn frozen_command_continues_once_its_log_file_is_created_again() {
         let remark = until_told_why_frozen(&mut owner);
         assert!(remark.contains("qctl log create"), "{remark}");
         create_log(&disk, log, &["--size=1MiB"]);
+        owner.until("command-thawed");
+    });
+}
+
+#[test]
+fn hand_over_during_a_pause_advises_waiting() {
+    retry_if_late(|| {
+        let disk = Disk::new(Kind::Ours);
+        create_log(&disk, &disk.url, &[]);
+        let mut owner = start(&disk, "disk", "90s");
+        pause(&disk, &mut owner, || {
+            until("the owner to be listed as frozen", || {
+                let (_, held, _) = disk.hosts.run(1, &["disk", "held"]);
+                (held["disks"][0]["state"] == "frozen").then_some(())
+            });
+            let (code, refusal, _) = disk.hosts.run(1, &["disk", "hand-over", &disk.url]);
+            let text = refusal.to_string();
+            assert_eq!(code, Some(24), "{text}");
+            assert!(text.contains("does not respond"), "{text}");
+        });
         owner.until("command-thawed");
     });
 }

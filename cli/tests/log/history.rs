@@ -3,7 +3,7 @@
 use super::world::World;
 use crate::shown::CliFixture;
 use insta::assert_snapshot;
-use qlog::internal::{Claimant, Observations, record_term};
+use qlog::internal::{Claimant, MarkWatch, Observations, record_term};
 use qlog::storage::FileStorage;
 use qlog::{Claim, Fencing, Log, Owner};
 use serde_json::json;
@@ -24,10 +24,8 @@ fn claim(world: &World, node: u32, term_id: u64) -> Log<FileStorage> {
         .unwrap()
 }
 
-/// Returns the text without the last line that only the toolkit prints.
 fn listing(world: &World) -> String {
-    let text = String::from_utf8(world.output("log history q").stdout).unwrap();
-    text.replace("only the full program decodes a cluster's changes\n", "")
+    String::from_utf8(world.output("log history q").stdout).unwrap()
 }
 
 #[test]
@@ -157,4 +155,36 @@ fn salvage_keeps_the_terms_and_is_no_owner() {
         assert_eq!(history["terms"][1]["began"], began);
         assert!(world.run("log history q").contains("the log was salvaged"));
     }
+}
+
+#[test]
+fn first_term_after_the_salvage_of_a_new_log_is_the_first() {
+    let world = World::with_log();
+    assert_eq!(world.code("log salvage q new"), 0);
+    std::fs::rename(world.path("new"), world.path("q")).unwrap();
+    let gaps = json!([{"first_epoch": 1, "last_epoch": 1, "expired": false, "salvaged": true}]);
+    assert_eq!(world.document("log history q").0["gaps"], gaps);
+    claim(&world, 1, 1);
+    let (history, _) = world.document("log history q");
+    assert_eq!(history["gaps"], gaps);
+    assert_eq!(history["terms"][0]["began"], "first");
+    assert_eq!(history["terms"][0]["cause"], "first");
+    assert!(listing(&world).contains("the log was salvaged"));
+}
+
+/// The image is a disk that node 1 parked for node 2, with version 0.1.6. Never regenerate it.
+#[test]
+fn stored_log_that_is_parked_for_a_successor_opens() {
+    let world = World::new();
+    std::fs::write(world.path("q.gz"), include_bytes!("0.1.6-successor.gz")).unwrap();
+    let unpacked = Command::new("gunzip").arg(world.path("q.gz")).status();
+    assert!(unpacked.unwrap().success());
+    assert_eq!(world.code("log verify q"), 0);
+    let mut watch = MarkWatch::default();
+    let mark = watch.read(&FileStorage::open(&world.path("q")).unwrap());
+    assert_eq!((mark.unwrap().owner.node, watch.successor()), (1, Some(2)));
+    claim(&world, 2, 2);
+    let (history, _) = world.document("log history q");
+    assert_eq!(history["terms"][0]["ended"], "hand-over");
+    assert_eq!(history["terms"][1]["began"], "hand-over");
 }

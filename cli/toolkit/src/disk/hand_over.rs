@@ -37,10 +37,11 @@ so after its challenge wait. The previous owner contends again if it has
 A program that uses quorum::election gets no signal: its `lost` fires. The next
 node leads without a challenge wait if the program gives up its leader in time.
 
-Without --to, the fastest waiting node takes the disk. With --to, the command
-refuses a node that is not waiting, and the owner keeps all other nodes out. If
-the named node has died, another one takes the disk after a few challenge
-waits, and the command exits with 24.
+Without --to, the fastest waiting node takes the disk. If none is waiting, the
+command warns, but still stops the owner. With --to, it refuses a node that is
+not waiting, and the owner keeps all other nodes out. If the named node has
+died, another one takes the disk after a few challenge waits, and the command
+exits with 24.
 
 Examples:
   qctl disk held                                      list the held disks
@@ -69,6 +70,14 @@ impl Args {
         self.ensure_target_is_waiting(program, &owner)?;
         let end = clock::since_boot() + self.within;
         let request = self.ask_to_stop(&dir, program, &owner)?;
+        // This is no refusal, because the list lags and a node may yet start. SCSI-2 has no list.
+        if owner.waiting.is_empty() && owner.key.is_some() {
+            context.output.message(&format!(
+                "warning: no node is known to be waiting for this disk. The service is being \
+                 stopped, and stays down until a node takes the disk; waiting up to {:?} for that",
+                self.within
+            ));
+        }
         while presence::list(&dir, program)
             .iter()
             .any(|left| left.pid == owner.pid && left.key == owner.key)
@@ -105,8 +114,9 @@ impl Args {
                     )
                 },
                 format!(
-                    "check that node {wanted} is running; then on node {node}: qctl disk \
-                     hand-over DISK --to {wanted}"
+                    "check that node {wanted} is running, and whether a second hand-over has \
+                     replaced this one; to try again, on node {node}: qctl disk hand-over DISK \
+                     --to {wanted}"
                 ),
             )
             .outcome(Outcome::Done)
@@ -131,8 +141,18 @@ impl Args {
             found.extend(all.filter(is_match).map(|presence| (program, presence)));
         }
         let at = found.iter().position(|(_, it)| it.state == "owner");
+        let is_frozen = found.iter().any(|(_, it)| it.state == "frozen");
         match (at, found.first()) {
             (Some(at), _) => Ok(found.swap_remove(at)),
+            (None, Some(_)) if is_frozen => Err(Failure::new(
+                Exit::Conflict,
+                format!(
+                    "{} does not respond, so its owner on this machine is frozen and cannot hand \
+                     it over",
+                    self.disk
+                ),
+                "wait until `qctl disk held` shows the state owner again, then repeat this command",
+            )),
             (None, Some((_, other))) => Err(Failure::new(
                 Exit::Conflict,
                 format!(
@@ -164,6 +184,13 @@ impl Args {
         if owner.waiting.contains(&wanted) {
             return Ok(());
         }
+        if wanted == owner.node {
+            return Err(Failure::new(
+                Exit::NoSuch,
+                format!("this machine is node {wanted}, and already owns the disk"),
+                "qctl disk held   (lists the nodes that are waiting for it)",
+            ));
+        }
         let waiting = match owner.waiting.as_slice() {
             [] if owner.key.is_none() => {
                 return Err(Failure::new(
@@ -175,13 +202,18 @@ impl Args {
             [] => "neither is any other".to_owned(),
             waiting => format!("waiting: {}", format_nodes(waiting)),
         };
+        let contender = match program {
+            Program::Arbitrate => "its own `qctl arbitrate` command line, with --wait,",
+            Program::Election => "the program",
+        };
         Err(Failure::new(
             Exit::NoSuch,
             format!("node {wanted} is not waiting for this disk; {waiting}"),
-            match program {
-                Program::Arbitrate => format!("on node {wanted}: qctl arbitrate DISK --wait"),
-                Program::Election => format!("start the program on node {wanted}"),
-            },
+            format!(
+                "on node {wanted}, start {contender} unless it is running; repeat this command \
+                 after a few seconds, because a node that has only just begun to wait is not \
+                 listed yet"
+            ),
         ))
     }
 

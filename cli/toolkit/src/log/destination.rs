@@ -115,7 +115,19 @@ impl Destination {
         consent: &Consent,
         context: &mut Context,
     ) -> Result<Option<Self>, Failure> {
-        let (plan, claim, unit) = if unit::is_unit_name(path) {
+        Self::prepare_with_remark(verb, path, sizing, consent, None, context)
+    }
+
+    /// Like [`Self::prepare`], but adds the caller's `remark` to the plan.
+    pub(super) fn prepare_with_remark(
+        verb: &'static str,
+        path: &Path,
+        sizing: &Wish,
+        consent: &Consent,
+        remark: Option<String>,
+        context: &mut Context,
+    ) -> Result<Option<Self>, Failure> {
+        let (mut plan, claim, unit) = if unit::is_unit_name(path) {
             let (plan, lun) = inspect_unit(verb, path, sizing, context)?;
             (plan, Vec::new(), Some(lun))
         } else {
@@ -126,6 +138,7 @@ impl Destination {
                 .then(|| unit::open_paths_of_map(path, context));
             (plan, claim, paths.flatten())
         };
+        plan.remarks.extend(remark);
         Ok(confirm(plan, consent, context)?.map(|plan| Self { plan, claim, unit }))
     }
 

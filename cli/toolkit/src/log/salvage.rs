@@ -11,12 +11,18 @@ use crate::common::interrupt::UndoOnSignal;
 use crate::common::output::{HEALTHY_STYLE, Report, WARNING_STYLE};
 use crate::disk::audit;
 use crate::disk::plan::{Consent, OVERWRITE_HELP};
+use crate::disk::session::Session;
 use qlog::{Format, OpenError, Salvaged};
+use quorum_protocol::arbitration::KeyParts;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Timeout for reading the reservation of the old log's disk.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `qctl log salvage`.
 #[derive(clap::Args, Debug)]
@@ -39,6 +45,9 @@ apply the remaining records to.
 
 The new log's ring is the same size as the old one, or larger if the copied
 records need more space.
+
+Stop all contenders first, or the service can run once on each log. The command
+warns if the old log is still open and its disk is reserved.
 
 You must decide whether it is safe to run the cluster from a log that has lost
 acknowledged records.
@@ -92,10 +101,24 @@ impl Args {
                 sizing.segment_size.get_or_insert(log.format.segment_bytes);
             }
         }
-        let prepared = Destination::prepare("salvage", &self.to, &sizing, &self.consent, context)?;
+        let is_open = (found.log.as_ref()).is_some_and(|log| log.epoch.0 > 0 && !log.clean);
+        let warning = is_open
+            .then(|| live_owner_warning(&source, context))
+            .flatten();
+        let prepared = Destination::prepare_with_remark(
+            "salvage",
+            &self.to,
+            &sizing,
+            &self.consent,
+            warning.clone(),
+            context,
+        )?;
         let Some(destination) = prepared else {
             return Ok(Exit::Done);
         };
+        if let Some(warning) = &warning {
+            context.output.message(&format!("warning: {warning}"));
+        }
         signals.set_undo(destination.undo_action());
         let target = destination.open()?;
         let format = destination.plan.format;
@@ -119,10 +142,32 @@ impl Args {
             plan,
             asked,
             salvaged,
+            warning,
         };
         context.output.report(&report)?;
         Ok(Exit::Done)
     }
+}
+
+/// Returns a warning if the disk of an open log is reserved. A dead owner leaves the same state as
+/// a live one, and is the usual reason for a salvage, so this is no refusal.
+fn live_owner_warning(source: &location::Location, context: &Context) -> Option<String> {
+    if !source.is_unit && !source.is_device {
+        return None;
+    }
+    let disk = Session::disk_arg(source.path.to_str()?.to_owned(), READ_TIMEOUT);
+    let reading = Session::open_to_inspect(&disk, context).and_then(|mut session| session.read());
+    let holder = match reading.ok()?.state.reservation?.key {
+        Some(key) => KeyParts::decode(key).map_or_else(
+            || format!("key {key}"),
+            |parts| format!("node {} (key {key})", parts.node.0),
+        ),
+        None => "a registered host".to_owned(),
+    };
+    Some(format!(
+        "the old log is still open, and {holder} holds its disk. Stop all contenders first and \
+         salvage only then, or the service can run twice and the new log can lack records"
+    ))
 }
 
 /// Returns whether both names refer to the same location. Also compares them literally, because
@@ -137,6 +182,7 @@ struct SalvageReport {
     plan: Plan,
     asked: Format,
     salvaged: Salvaged,
+    warning: Option<String>,
     audit: audit::Event,
 }
 
@@ -157,6 +203,9 @@ pub(crate) struct Document<'a> {
     /// date.
     older_objects: bool,
     damage: Option<Refusal>,
+    /// Names the holder if the old log is still open and its disk is reserved, so that it may still
+    /// be in use.
+    warning: Option<&'a str>,
     audit: audit::Summary,
 }
 
@@ -178,6 +227,7 @@ impl Report for SalvageReport {
             lost_objects: &salvaged.lost_objects,
             older_objects: salvaged.older_objects,
             damage: salvaged.damage.as_ref().map(Refusal::from),
+            warning: self.warning.as_deref(),
             audit: self.audit.summary(),
         };
         json!(document)

@@ -47,8 +47,10 @@ why it began:
   hand-over   another node was asked to stop or to hand over, or resigned
   failover    another node's command had exited, or could not start
   takeover    another node had the log, and did not record a clean stop
-  restart     the same node had the previous term, and stopped cleanly
-  recovery    the same node had the previous term, and did not
+  restart     the same node had the previous term, which may also have ended
+              with a crash of its command, or in an unknown way
+  recovery    the same node had the previous term, and did not record a clean
+              stop
   retime      `qctl log retime` had the log
 Times are those of each owner's clock, so a gap between two hosts' terms is
 only as exact as their clocks. As an owner, version 0.1.5 records only the start

@@ -4,9 +4,10 @@ use super::DecodedChange;
 use super::term::Term;
 use crate::common::output::Report;
 use crate::common::table::{Column, Table};
+use crate::disk::times::has_cluster_id;
 use crate::log::json::Place;
 use crate::log::location::Location;
-use qlog::internal::{History, TERMS_MAX};
+use qlog::internal::{Beginning, History, TERMS_MAX};
 use qlog::{Epoch, Lsn};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -41,7 +42,7 @@ struct Gap {
     /// Whether later terms have displaced these epochs. Otherwise they were not recorded or were
     /// erased, by version 0.1.4 or earlier or by a salvage.
     expired: bool,
-    /// Whether the first of these epochs is that of a salvage which has kept the earlier terms.
+    /// Whether the first of these epochs is that of a salvage which has lost no earlier term.
     salvaged: bool,
 }
 
@@ -94,12 +95,19 @@ impl Document {
             .map(|it| it.first_epoch - 1)
             .chain([history.epoch.0]);
         let gaps = starts.zip(ends).filter(|(first, last)| first <= last);
+        // The salvage of a log that never had an owner takes epoch 1.
+        let began_with_salvage = recorded
+            .first()
+            .map_or(history.epoch == Epoch(1) && history.node == 0, |it| {
+                it.first_epoch == Epoch(2) && it.beginning == Beginning::First
+            });
         let gaps = gaps.map(|(first_epoch, last_epoch)| Gap {
             first_epoch,
             last_epoch,
-            expired: first_epoch == 1 && terms.len() == TERMS_MAX,
-            salvaged: (recorded.iter())
-                .any(|it| it.details.was_salvaged && it.last_epoch.0 + 1 == first_epoch),
+            expired: first_epoch == 1 && terms.len() == TERMS_MAX && !began_with_salvage,
+            salvaged: (first_epoch == 1 && began_with_salvage)
+                || (recorded.iter())
+                    .any(|it| it.details.was_salvaged && it.last_epoch.0 + 1 == first_epoch),
         });
         let gaps = gaps.collect();
         Self {
@@ -200,7 +208,10 @@ impl Report for Document {
             )?,
         }
         let Some(changes) = &self.changes else {
-            return writeln!(page, "only the full program decodes a cluster's changes");
+            if has_cluster_id(&self.cluster) {
+                writeln!(page, "only the full program decodes a cluster's changes")?;
+            }
+            return Ok(());
         };
         if let Some(first) = changes.first_lsn.filter(|first| *first > 1) {
             writeln!(

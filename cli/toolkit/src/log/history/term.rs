@@ -31,7 +31,7 @@ pub(super) struct Term {
     gap_at_most_ms: Option<u64>,
     /// The number of pauses that the term has survived, or null if they were not recorded.
     pauses: Option<u32>,
-    /// For how long those pauses left the ownership unconfirmed.
+    /// For how long those pauses kept the work frozen, until the log was read again.
     paused_ms: Option<u32>,
     /// Why the term ended. Null if it may still last, or if its end was not recorded.
     #[schemars(extend("enum" = [
