@@ -107,10 +107,10 @@ pub(crate) fn gather<T: Send + 'static>(
 ) -> Vec<Progress<T>> {
     let mut deadline = Instant::now() + bound;
     let grace = match wait {
-        Wait::ForAllPaths => bound,
-        Wait::ForOnePath => STRAGGLER_WAIT,
+        Wait::AllPaths => bound,
+        Wait::OnePath => STRAGGLER_WAIT,
         #[cfg(feature = "initiator")]
-        Wait::ForAnyPath => Duration::ZERO,
+        Wait::AnyPath => Duration::ZERO,
     };
     loop {
         let now = Instant::now();

@@ -144,19 +144,19 @@ pub enum Purpose {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Wait {
     /// Until each path is open or has failed. Failed paths are left out.
-    ForAllPaths,
+    AllPaths,
     /// Until shortly after one path is open. The others are kept, and are opened later.
-    ForOnePath,
+    OnePath,
     /// Until one path is open, and has reported only the disk's world-wide name.
     #[cfg(feature = "initiator")]
-    ForAnyPath,
+    AnyPath,
 }
 
 impl Wait {
     pub(crate) const fn of(purpose: Purpose) -> Self {
         match purpose {
-            Purpose::Arbitrate => Self::ForOnePath,
-            Purpose::Verb | Purpose::Change | Purpose::Look => Self::ForAllPaths,
+            Purpose::Arbitrate => Self::OnePath,
+            Purpose::Verb | Purpose::Change | Purpose::Look => Self::AllPaths,
         }
     }
 }

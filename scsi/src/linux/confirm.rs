@@ -62,7 +62,7 @@ pub(super) fn identify(disk: &mut Disk, queries: Vec<Query>, bound: Duration) {
     let bound = bound.min(IDENTIFY_WAIT);
     let attempts = queries.iter().map(|query| query.start(bound)).collect();
     let mut other = None;
-    for result in gather(attempts, bound, Wait::ForOnePath, Result::is_ok) {
+    for result in gather(attempts, bound, Wait::OnePath, Result::is_ok) {
         match result {
             Progress::Done(Ok(Ok(_))) => return,
             Progress::Done(Ok(Err(Unconfirmed::Replaced(wwid)))) => other = Some(wwid),
@@ -109,7 +109,7 @@ fn queries_below(name: &str, roots: &Roots) -> Vec<Query> {
 
 pub(super) fn find_foreign(queries: Vec<Query>, bound: Duration) -> BTreeMap<String, String> {
     let attempts = queries.iter().map(|query| query.start(bound)).collect();
-    let results = gather(attempts, bound, Wait::ForAllPaths, Result::is_ok);
+    let results = gather(attempts, bound, Wait::AllPaths, Result::is_ok);
     let mut found = BTreeMap::new();
     for (Query { check, .. }, result) in queries.into_iter().zip(results) {
         if let Progress::Done(Ok(Err(Unconfirmed::Replaced(other)))) = result {

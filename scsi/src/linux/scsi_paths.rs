@@ -248,7 +248,7 @@ pub(super) fn open_all(
         // Retrying cannot fix a missing privilege, and needs the WWID to recognise the disk.
         let may_open =
             !matches!(error, OpenError::NotPermitted { .. }) && path.route.wwid.is_some();
-        if wait == Wait::ForOnePath && may_open {
+        if wait == Wait::OnePath && may_open {
             kept.push(path);
             remarks.push(format!("a path will be retried later: {error}"));
         } else {

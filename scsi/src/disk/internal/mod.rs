@@ -57,7 +57,7 @@ pub fn preview_arbiter(
 /// # Errors
 /// [`OpenError`].
 pub fn open_promptly(name: &str, options: &Options<'_>) -> Result<Disk, OpenError> {
-    super::open_waiting(name, options, Wait::ForOnePath, Duration::ZERO)
+    super::open_waiting(name, options, Wait::OnePath, Duration::ZERO)
 }
 
 /// Like [`super::open`], but keeps an iSCSI session for `patience` after its target has stopped

@@ -20,7 +20,7 @@ use crate::wire::transport_id::TransportId;
 use std::time::{Duration, Instant};
 
 /// Opens a URL by logging in through all portals in parallel. If one works, a portal that fails is
-/// skipped, or with [`Wait::ForOnePath`] kept for a later login.
+/// skipped, or with [`Wait::OnePath`] kept for a later login.
 #[expect(clippy::disallowed_methods, reason = "opening takes real time")]
 pub(crate) fn open_disk(
     name: &str,
@@ -35,7 +35,7 @@ pub(crate) fn open_disk(
     let identity = common_identity(name, &results)?;
     let wwid = identity.as_ref().and_then(|identity| identity.wwid.clone());
     // A later login needs the WWID to verify that it has reached the same disk.
-    let logs_in_later = wait != Wait::ForAllPaths && sessions.len() > 1 && wwid.is_some();
+    let logs_in_later = wait != Wait::AllPaths && sessions.len() > 1 && wwid.is_some();
 
     let (mut paths, mut late_paths, mut errors) = (Vec::new(), Vec::new(), Vec::new());
     let count = SessionCount::default();
@@ -103,7 +103,7 @@ pub(crate) fn preview_arbiter(
     });
     let (_, number) = split_session(name).map_err(|why| bad_name(name, why))?;
     let (planned, _) = plan_sessions(name, &arbiter)?;
-    let mut disk = open_disk(name, &separate, Wait::ForAnyPath, Duration::ZERO)?;
+    let mut disk = open_disk(name, &separate, Wait::AnyPath, Duration::ZERO)?;
     let mut sessions = Vec::new();
     for (index, session) in planned.iter().enumerate() {
         let names = lock_names(session, number, index);
@@ -194,7 +194,7 @@ fn log_in(
     wait: Wait,
 ) -> Vec<Progress<Connected>> {
     let detail = match options.purpose {
-        _ if wait == Wait::ForAnyPath => Detail::Name,
+        _ if wait == Wait::AnyPath => Detail::Name,
         Purpose::Arbitrate => Detail::Name,
         Purpose::Verb | Purpose::Change | Purpose::Look => Detail::Full,
     };
