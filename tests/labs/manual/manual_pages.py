@@ -80,7 +80,7 @@ class Command(NamedTuple):
         return f"{self.section}: {self.text}"
 
     def adding(self, options: str) -> "Variant":
-        """The command with options that the page's text tells the reader to add."""
+        """The command with options that the page's text asks the reader to add."""
         head, dashes, command = self.text.partition(" -- ")
         return Variant(self, f"{head} {options}{dashes}{command}")
 

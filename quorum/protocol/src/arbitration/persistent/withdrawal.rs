@@ -6,7 +6,7 @@
 //! ```
 //!
 //! An owner knows its challengers only by the keys that it removes, so a node that has stopped
-//! looks like one between two challenges. A canary never takes a disk, and has no other use beside
+//! looks like one between two challenges. A canary never takes a disk, and has no other use under
 //! a holder of another number. An owner that does not know the meaning removes it like any key.
 //!
 //! Invariant: the announcement is only a hint. If it cannot be made, the node stops without it.
