@@ -180,7 +180,7 @@ impl Args {
             refuse_if_unreachable(host)?;
         }
         if let Some(address) = peer {
-            let found = host.ask(&FindPeer { address }, QUERY_TIMEOUT)?;
+            let found = host.ask(&FindPeer::new(address), QUERY_TIMEOUT)?;
             let text = format!("{} responds at {address}", found.node);
             context.output.message(&text);
         }

@@ -430,13 +430,18 @@ mod tests {
             group("web", "stopped", "is stopped"),
         ];
         let steps = next_steps(&status(Some("a"), &["?"], &nodes, &groups));
-        for (step, begin) in steps
-            .iter()
-            .zip(["qctl cluster start", "start b", "qctl why db"])
-        {
+        let expected = [
+            "qctl cluster start",
+            "start b",
+            "qctl cluster invite --replaces b",
+            "qctl cluster join --name b",
+            "only if b gets no replacement",
+            "qctl why db",
+        ];
+        for (step, begin) in steps.iter().zip(expected) {
             assert!(step.starts_with(begin), "{step}");
         }
-        assert_eq!(steps.len(), 3);
+        assert_eq!(steps.len(), expected.len());
         let mut web = group("web", "online", "is online on a, but cache has failed: x");
         web["resources"] = json!({ "cache": { "kind": "command", "state": "failed", "why": "x", "parameters": {} } });
         let steps = next_steps(&status(Some("a"), &["?"], &[], &[web]));

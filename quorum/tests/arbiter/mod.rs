@@ -12,6 +12,8 @@
 mod errors;
 mod log;
 mod multipath;
+mod retaking;
+mod shortage;
 mod unresponsive_disk;
 
 use quorum::arbiter::{

@@ -323,8 +323,6 @@ requests! {{
     Post   "/cluster/alone"                         Administer   GoAlone          => WentAlone;
     #[cfg(feature = "cluster")]
     Post   "/cluster/seat"                          Administer   Reseat           => Taken;
-    #[cfg(feature = "cluster")]
-    Post   "/cluster/peer"                          Administer   FindPeer         => FoundPeer;
 
     Get    "/openapi.json"                          Look         GetDescription   => serde_json::Value;
     Get    "/whoami"                                Look         WhoAmI           => Caller;
@@ -343,4 +341,6 @@ requests! {{
     Post   "/groups/{group}/adopt"                  Administer   AdoptGuest       => Changed;
     Post   "/config/compare-and-set"                Administer   CompareAndSet    => Changed;
     Post   "/cluster/profile"                       Administer   SetProfile       => ProfileChange;
+    #[cfg(feature = "cluster")]
+    Post   "/cluster/peer"                          Administer   FindPeer         => FoundPeer;
 }}

@@ -27,14 +27,32 @@ pub struct Taken {
 /// Names the address of another node, which this node dials while that node's configured addresses
 /// do not respond.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
 pub struct FindPeer {
     /// The address and the port for heartbeats.
     pub address: SocketAddr,
 }
 
+impl FindPeer {
+    /// Creates the request.
+    #[must_use]
+    pub const fn new(address: SocketAddr) -> Self {
+        Self { address }
+    }
+}
+
 /// The node that has proven its key at the named address.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
 pub struct FoundPeer {
     /// The node's name.
     pub node: String,
+}
+
+impl FoundPeer {
+    /// Creates the response.
+    #[must_use]
+    pub const fn new(node: String) -> Self {
+        Self { node }
+    }
 }

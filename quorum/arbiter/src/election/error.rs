@@ -47,7 +47,8 @@ pub enum ErrorKind {
     Rejected,
     /// Too many requests are waiting. The record, if any, was not written.
     Busy,
-    /// This host denied a thread or a file, or a callback panicked or hangs.
+    /// This host denied a thread or a file, or a callback panicked or hangs. A shortage of threads
+    /// or file descriptors at the start of a campaign appears as [`Self::Unavailable`].
     Host,
 }
 

@@ -100,7 +100,7 @@ impl Links {
             if let Ok(Some(node)) = outcome {
                 own.name(node, &[address]);
                 let node = cx.name_of(node);
-                ask.reply.answer(FoundPeer { node });
+                ask.reply.answer(FoundPeer::new(node));
             } else {
                 ask.reply.fail(no_peer_error(cx, address, outcome.err()));
             }
