@@ -9,7 +9,7 @@ use crate::views::key;
 /// Number of causes that are kept for each node.
 const CAUSES_MAX: usize = 16;
 
-/// How far the log's time of a loss may lie outside the outage, in milliseconds.
+/// How long after the end of its outage a loss may be logged, in milliseconds.
 const SLACK_MS: u64 = 2000;
 
 /// What a node noticed while it had no lease. A later variant explains more.
@@ -105,7 +105,8 @@ pub(crate) fn record(
 /// Returns the cause of an outage in words, with what its lost node has recorded since.
 #[must_use]
 pub fn explained_cause(database: &Database, entry: &Entry) -> String {
-    let period = entry.start_ms.saturating_sub(SLACK_MS)..=entry.end_ms().saturating_add(SLACK_MS);
+    // A loss that was logged before the outage began belongs to an earlier one.
+    let period = entry.start_ms..=entry.end_ms().saturating_add(SLACK_MS);
     let nodes = database.views().nodes.keys();
     let explained = nodes
         .filter(|_| entry.kind == Kind::NodeLost)
