@@ -14,6 +14,7 @@ mod pauses;
 mod portals;
 mod quirks;
 mod recovery;
+mod rehearsal;
 mod serving;
 mod sessions;
 mod verbs;

@@ -11,6 +11,7 @@ pub mod fence;
     feature = "target"
 ))]
 pub mod files;
+pub mod harmless;
 pub mod hash;
 #[cfg(any(feature = "initiator", feature = "linux"))]
 pub mod lock_file;
@@ -26,4 +27,4 @@ pub mod transient;
 pub mod write_probe;
 
 pub use crate::compat::texts::{is_held_by_lvm, unopened_paths};
-pub use sending::{is_path_failure, is_rejected_request, read_capabilities, read_state};
+pub use sending::{is_path_failure, is_rejected_request, read_capabilities, read_state, send};

@@ -28,6 +28,7 @@ use super::errno;
 use super::sg_queue::{self, Queue};
 use super::sysfs::{self, Roots};
 use crate::device::{Completion, Data, Device, DeviceError, ResetError};
+use crate::internal::harmless::changes_no_block;
 use crate::reservation::{ResetScope, Unsent};
 use crate::wire::cdb::{Cdb, opcode};
 use crate::wire::sense::{Sense, key};
@@ -145,7 +146,7 @@ fn device_timeout(file: &File) -> Option<Duration> {
 
 /// Returns the kernel timeout of a command whose caller waits for `bound`.
 fn kernel_timeout_ms(cdb: &Cdb, data: &Data<'_>, bound: Duration, of_device: Duration) -> u32 {
-    let is_change = matches!(data, Data::Out(_))
+    let is_change = matches!(data, Data::Out(bytes) if !changes_no_block(cdb, bytes))
         || matches!(
             cdb.as_bytes()[0],
             opcode::RESERVE_6 | opcode::RESERVE_10 | opcode::RELEASE_6 | opcode::RELEASE_10
@@ -520,6 +521,10 @@ mod tests {
             (opcode::READ_10, Data::In(&mut [0]), u64::MAX, u32::MAX),
             (opcode::WRITE_10, Data::Out(&[0]), 30_000, 30_500),
             (opcode::RESERVE_10, Data::None, 100, 2_000),
+            // VERIFY (10).
+            (0x2f, Data::Out(&[0]), 100, 240_000),
+            (opcode::COMPARE_AND_WRITE, Data::Out(&[1, 1]), 100, 240_000),
+            (opcode::COMPARE_AND_WRITE, Data::Out(&[1, 2]), 100, 2_000),
         ] {
             let cdb = Cdb::new(&[code, 0, 0, 0, 0, 0, 0, 0, 0, 0]).unwrap();
             let (bound, of_device) = (Duration::from_millis(bound_ms), Duration::from_secs(240));

@@ -377,6 +377,22 @@ events! {
         format_millis(*allowed_ms)
     ));
 
+    /// A waiting node has found that a step of its takeover would fail, or that it works again.
+    Rehearsal {
+        /// Whether the step would fail.
+        failed: bool,
+        /// Whether the takeover would fail. It survives the failure of some paths.
+        would_fail: bool,
+        /// The step: `read-state`, `read`, `write` or `change`.
+        step: String,
+        /// The name of the path, or null if the cause concerns the whole disk.
+        path: Option<String>,
+        /// The cause of the failure, such as `large-transfers` or `slow-changes`.
+        cause: String,
+        /// A description, with the cause and the cure of a failure.
+        words: String,
+    } => line("rehearsal", if *failed { WARNING_STYLE } else { HEALTHY_STYLE }, words);
+
     /// This host stalled or its clock was set. The node verifies that it still owns the disk before
     /// it writes again.
     Stalled {

@@ -247,6 +247,14 @@ mod tests {
             },
             What::CommandFrozen,
             What::CommandThawed,
+            What::Rehearsal {
+                failed: true,
+                would_fail: true,
+                step: text(),
+                path: Some(text()),
+                cause: text(),
+                words: text(),
+            },
             What::FreezeProtection {
                 active: false,
                 words: text(),

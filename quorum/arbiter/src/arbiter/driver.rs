@@ -14,6 +14,7 @@
 //! * Ownership is revoked whenever the thread exits, even by a panic.
 
 use super::alarm::Alarm;
+use super::change_watch::ChangeWatch;
 use super::lineage_file::LineageFile;
 use super::log_paths::{LogPaths, PathUpdate};
 use super::log_reader::LogReader;
@@ -65,6 +66,7 @@ pub(super) struct Driver {
     pub(super) stalls: StallWatch,
     /// Set before the last notice, if the disk was left reserved on purpose.
     pub(super) has_kept_closed: Arc<AtomicBool>,
+    pub(super) changes: ChangeWatch,
 }
 
 impl Driver {
@@ -80,8 +82,12 @@ impl Driver {
             let step = self.control.next_step(&self.machine, now());
             let is_idle = step.is_none();
             if let Some(step) = step {
+                let before = self.control.change_evidence();
                 self.control
                     .apply(&mut self.machine, &mut &*self.term, now(), step);
+                if self.control.change_evidence() != before {
+                    self.changes.publish(self.control.change_evidence());
+                }
             }
             while let Some(order) = self
                 .control

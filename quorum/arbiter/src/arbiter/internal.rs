@@ -1,7 +1,8 @@
 //! Starts an arbiter on all paths of a disk. This module is not part of the supported API.
 
-pub(crate) use super::lock::NexusLocks;
+pub(crate) use super::change_watch::ChangeWatch;
 pub use super::lock::lock_nexuses;
+pub(crate) use super::lock::{NexusLocks, has_lock_files};
 pub use super::names::file_name as host_file_name;
 
 use super::lost_write_file::LostWriteFile;
@@ -11,6 +12,7 @@ use crate::host::now;
 use crate::lun::Lun;
 use quorum_protocol::arbitration::Mode;
 use quorum_protocol::arbitration::internal::PathTraits;
+use quorum_protocol::arbitration::internal::rehearsal::ChangeEvidence;
 use quorum_protocol::tenancy::DiskAccessRight;
 use scsi::disk::Disk;
 use scsi::disk::internal::NewPaths;
@@ -27,6 +29,8 @@ pub(crate) struct Preparation {
     pub(crate) has_old_writes: bool,
     /// The keys with other times from which the arbiter may take the disk.
     pub(crate) former_keys: Vec<Key>,
+    /// Whether an owner times a reservation change now and then.
+    pub(crate) rehearses_changes: bool,
     /// The locks that were taken before the disk was opened.
     pub(crate) locks: Option<NexusLocks>,
 }
@@ -72,6 +76,7 @@ pub(crate) fn start_on_disk(
         has_old_writes: preparation.has_old_writes,
         follows_old_version: former_locks.follow_old_version(),
         former_keys: preparation.former_keys,
+        rehearses_changes: preparation.rehearses_changes,
         locks: preparation.locks,
     };
     let file = LostWriteFile::of(&settings);
@@ -114,6 +119,17 @@ pub fn access_right_of(ownership: &Ownership) -> DiskAccessRight {
 pub fn end_term(arbiter: &Arbiter) {
     arbiter.requests.end_term.store(true, Ordering::Release);
     arbiter.alarm.ring();
+}
+
+/// Returns what the arbiter knows about the time of a reservation change.
+#[must_use]
+pub fn change_evidence(arbiter: &Arbiter) -> ChangeEvidence {
+    arbiter.changes.evidence()
+}
+
+/// Makes an owner that rehearses changes time one after its next clean round. Never blocks.
+pub fn time_change(arbiter: &Arbiter) {
+    arbiter.requests.time_change.store(true, Ordering::Release);
 }
 
 /// Lets a later [`Arbiter::release`] open the disk despite [`ContendOptions::keeps_disk_closed`].

@@ -43,6 +43,7 @@
 //! ```
 
 mod alarm;
+mod change_watch;
 mod driver;
 pub mod internal;
 mod lineage_file;
@@ -80,6 +81,7 @@ use crate::host::realtime::STACK_BYTES;
 use crate::host::watchdog;
 use crate::lun::Lun;
 use alarm::Alarm;
+use change_watch::ChangeWatch;
 use driver::{Driver, Inbox};
 use lineage_file::LineageFile;
 use lock::NexusLocks;
@@ -154,6 +156,7 @@ pub struct Arbiter {
     scheduling: Scheduling,
     log_paths: Arc<LogPaths>,
     has_kept_closed: Arc<AtomicBool>,
+    changes: ChangeWatch,
     driver: Option<JoinHandle<Option<Stopped>>>,
     timer: Option<JoinHandle<()>>,
 }
@@ -190,6 +193,8 @@ struct HostFacts {
     follows_old_version: bool,
     /// See [`Setup::former_keys`].
     former_keys: Vec<Key>,
+    /// See [`Setup::rehearses_changes`].
+    rehearses_changes: bool,
     /// The locks that were taken before the disk was opened.
     locks: Option<NexusLocks>,
 }
@@ -297,6 +302,7 @@ impl Arbiter {
             has_old_writes: false,
             follows_old_version: false,
             former_keys: Vec::new(),
+            rehearses_changes: false,
             locks: None,
         };
         Self::launch(paths, log, settings, contend, host, || Ok(()))
@@ -412,9 +418,11 @@ impl Arbiter {
             announces_withdrawal: contend.announces_withdrawal,
             former_keys: host.former_keys,
             shortens_hand_over: true,
+            rehearses_changes: host.rehearses_changes,
             guards: InternalGuards::ALL_ON,
         });
         let has_kept_closed = Arc::new(AtomicBool::new(false));
+        let changes = ChangeWatch::new(control.change_evidence(), Arc::clone(&term));
         let driver = Driver {
             control,
             machine,
@@ -436,6 +444,7 @@ impl Arbiter {
             watchdog: watchdog.clone(),
             stalls: StallWatch::new(times.lateness),
             has_kept_closed: Arc::clone(&has_kept_closed),
+            changes: changes.clone(),
         };
         let mut arbiter = Self {
             requests,
@@ -448,6 +457,7 @@ impl Arbiter {
             scheduling,
             log_paths,
             has_kept_closed,
+            changes,
             driver: None,
             timer: Some(timer),
         };

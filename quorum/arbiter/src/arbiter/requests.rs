@@ -30,6 +30,7 @@ pub(super) struct Requests {
     pub(super) has_marks: AtomicBool,
     pub(super) abandon: AtomicBool,
     pub(super) end_term: AtomicBool,
+    pub(super) time_change: AtomicBool,
 }
 
 impl Requests {
@@ -54,6 +55,7 @@ impl Requests {
             take(&self.end_term).then_some(Request::EndTerm),
             take(&self.disk_was_reset).then_some(Request::DiskWasReset),
             take(&self.may_take).then_some(Request::AllowContending),
+            take(&self.time_change).then_some(Request::TimeChange),
             take(&self.permit).then_some(Request::Permit),
             take(&self.is_reached).then_some(Request::SetReachable(true)),
             take(&self.is_unreached).then_some(Request::SetReachable(false)),

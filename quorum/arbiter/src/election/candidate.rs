@@ -65,6 +65,10 @@ impl Candidate {
             options,
         };
         candidate.check_contents(&lun_of(&mut disk, setup::OPEN_TIMEOUT)?)?;
+        if disk.identity.wwid.is_none() {
+            let warning = setup::no_wwid_warning(&disk);
+            candidate.events.emit(Level::Warning, warning);
+        }
         Ok(candidate)
     }
 
@@ -133,7 +137,8 @@ impl Candidate {
             keeps_disk_closed: true,
             announces_withdrawal: true,
         };
-        let (reader, settings) = (log(lun.reader()), self.settings.clone());
+        let (reader, mut settings) = (log(lun.reader()), self.settings.clone());
+        settings.wwid = setup::name_in_files(ready.disk(), &settings.runtime_dir);
         let arbiter = ready.contend(Some(&lun), Some(reader), settings, contend);
         Ok((arbiter.map_err(Error::from_start)?, lun, contents))
     }
@@ -179,7 +184,7 @@ impl Candidate {
         Ok(lun_of(&mut self.open_again()?, self.times().command_bound)?.reader())
     }
 
-    fn open_again(&self) -> Result<Disk, Error> {
+    pub(super) fn open_again(&self) -> Result<Disk, Error> {
         let disk = open(&self.options, Purpose::Verb)?;
         self.expected_disk()
             .check(&disk)

@@ -17,6 +17,7 @@ use super::{Error, ErrorKind, Leader, State, lock};
 use crate::arbiter::internal::{access_right, has_kept_disk_closed, name_successor};
 use crate::arbiter::{Arbiter, ArbiterEvent, Notice, now};
 use crate::internal::hand_over::Successor;
+use crate::internal::rehearsal::{Report, WaitingRehearsal};
 use crate::internal::threads;
 use qlog::internal::Ending;
 use quorum_protocol::arbitration::{Event, Stopped};
@@ -131,6 +132,7 @@ pub(super) fn run<S: State + 'static>(
     let write = move || Writer::new(shared, of_writer, contents, queue, inbox).run();
     threads::spawn("election-log", write).map_err(|_| Error::thread_failed())?;
     term.forward_notices()?;
+    let _rehearsal = rehearse(candidate, &term.arbiter)?;
     let tick = TICK_MAX.min(candidate.times().self_stop / 4);
     while !term.tenancy.is_over() {
         term.tick();
@@ -146,6 +148,22 @@ pub(super) fn run<S: State + 'static>(
         lun.close();
     }
     Ok(end)
+}
+
+/// Rehearses the takeover while this node waits, and reports what would fail.
+fn rehearse(candidate: &Arc<Candidate>, arbiter: &Arbiter) -> Result<WaitingRehearsal, Error> {
+    let (opener, reporter) = (Arc::clone(candidate), Arc::clone(candidate));
+    let open = Box::new(move || opener.open_again().ok());
+    let report = move |report: Report| {
+        let level = if report.has_ended {
+            Level::Info
+        } else {
+            Level::Warning
+        };
+        reporter.events.emit(level, report);
+    };
+    WaitingRehearsal::start(arbiter, &candidate.settings.config, Some(open), report)
+        .map_err(|_| Error::thread_failed())
 }
 
 impl<S> Term<'_, S> {

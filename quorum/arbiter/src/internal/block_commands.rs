@@ -9,7 +9,7 @@ use scsi::wire::status::Status;
 use std::time::{Duration, Instant};
 
 /// Maximum number of unit attentions before a reply, which is about as many as a target queues.
-const ATTENTIONS_MAX: usize = 8;
+pub(super) const ATTENTIONS_MAX: usize = 8;
 /// The additional sense code of every reset, power-on and nexus loss.
 const RESET_OCCURRED: u8 = 0x29;
 /// Maximum size of one read, and so of a block, in bytes. Every adapter supports it.

@@ -4,6 +4,7 @@
 pub mod admission;
 pub mod advice;
 pub mod block_commands;
+pub mod change_time;
 pub mod children;
 pub mod classify;
 pub mod conflict;
@@ -24,6 +25,7 @@ pub mod presence;
 pub mod process_name;
 pub mod prometheus;
 pub mod read_back;
+pub mod rehearsal;
 #[cfg(feature = "roles")]
 pub mod roles;
 pub mod setup;

@@ -27,6 +27,7 @@ const fn plain_setup(config: Config) -> Setup {
         announces_withdrawal: false,
         former_keys: Vec::new(),
         shortens_hand_over: true,
+        rehearses_changes: false,
         guards: InternalGuards::ALL_ON,
     }
 }

@@ -13,8 +13,24 @@ pub use super::lineage::Lineage;
 pub use super::persistent::is_mark_for;
 pub use super::setup::{PathTraits, Setup};
 
-use super::{Arbitration, KeyMarks, Machine, PathId};
+use super::{Arbitration, CommandId, KeyMarks, Machine, PathId};
 use crate::Instant;
+
+/// The reservation type and the barrier of a takeover.
+pub mod choice {
+    pub use super::super::choice::{
+        AfterReset, Nexuses, TakeMethod, has_type, refuses_abort, reservation_type, tries_abort,
+    };
+}
+
+/// The evidence that a takeover would work.
+pub mod rehearsal {
+    pub use super::super::rehearsal::{
+        CHANGE_GAP, CHANGE_INTERVAL, Cause, ChangeEvidence, EVIDENCE_LIFETIME, FAILURES_TO_CONFIRM,
+        Failure, Finding, INTERVAL, Outcome, RETRY_INTERVAL, Reason, Rehearsal, Step,
+        TRANSFER_BYTES_MIN,
+    };
+}
 
 /// The decisions of `qctl log retime`.
 pub mod retime {
@@ -86,6 +102,15 @@ pub const fn has_kept_disk_closed(machine: &Arbitration) -> bool {
     match &machine.0 {
         Machine::Persistent(machine) => machine.has_kept_disk_closed(),
         Machine::Spc2(_) => false,
+    }
+}
+
+/// Returns the command in flight that an owner has sent only to time a reservation change.
+#[must_use]
+pub const fn timed_change(machine: &Arbitration) -> Option<CommandId> {
+    match &machine.0 {
+        Machine::Persistent(machine) => machine.timed_change(),
+        Machine::Spc2(_) => None,
     }
 }
 

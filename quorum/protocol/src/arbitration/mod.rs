@@ -13,6 +13,7 @@
 //! | writes of an earlier term | `persistent::old_writes` |
 //! | power loss of the disk | `persistent::power_loss` |
 //! | cleanup after a loss, refusal or release; when the disk stays closed | `persistent::leave` |
+//! | whether a takeover would work | `rehearsal`, `persistent::timed_change` |
 //! | giving a log other times | `retime` |
 //! | a hand-over to a named node | `persistent::successor`, `persistent::withdrawal` |
 //! | a machine's options | `setup` |
@@ -35,6 +36,7 @@
 //!   machine;
 //! * allow no write before `Held`.
 
+mod choice;
 mod config;
 mod control;
 mod dispatch;
@@ -47,6 +49,7 @@ mod io;
 mod keys;
 mod lineage;
 mod persistent;
+mod rehearsal;
 mod retime;
 mod setup;
 mod spc2;

@@ -43,6 +43,9 @@ pub struct Setup {
     pub former_keys: Vec<Key>,
     /// False only in simulations, for a node that takes a parked disk as version 0.1.3 did.
     pub shortens_hand_over: bool,
+    /// Whether an owner registers its key again now and then, to time a reservation change. Only
+    /// a [`super::internal::Control`] makes it do so.
+    pub rehearses_changes: bool,
     /// The enabled guards, as well as those in `config`. Only the tests of the guards disable any.
     pub guards: InternalGuards,
 }
@@ -89,6 +92,7 @@ impl Setup {
             announces_withdrawal: false,
             former_keys: Vec::new(),
             shortens_hand_over: true,
+            rehearses_changes: false,
             guards: InternalGuards::ALL_ON,
         }
     }

@@ -53,6 +53,16 @@ pub(crate) struct PendingCommand {
     pub(crate) verb: Verb,
 }
 
+/// When an owner makes a reservation change only to time it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum TimedChanges {
+    Never,
+    #[cfg(any(test, feature = "script"))]
+    WhenIdle,
+    /// As often as it may, because it gets a request after each round.
+    Often,
+}
+
 /// What a node runs, beyond its [`Config`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Program {
@@ -61,6 +71,7 @@ pub(crate) struct Program {
     pub(crate) freeze_for: Option<Duration>,
     pub(crate) keeps_disk_closed: bool,
     pub(crate) announces_withdrawal: bool,
+    pub(crate) timed_changes: TimedChanges,
     pub(crate) path_traits: PathTraits,
     pub(crate) guards: InternalGuards,
 }
@@ -72,6 +83,7 @@ impl Program {
         freeze_for: None,
         keeps_disk_closed: false,
         announces_withdrawal: false,
+        timed_changes: TimedChanges::Never,
         path_traits: PathTraits {
             may_grow: false,
             confuses_sessions: false,
@@ -113,6 +125,8 @@ pub struct Node {
     /// Present if the process is `qctl log retime`.
     pub(crate) retiming: Option<Retiming>,
     pub(crate) lapse: LapseWatch,
+    /// The local times of the changes that this arbiter has sent only to time them.
+    pub(crate) timed_changes: Vec<Instant>,
     /// The link of each path.
     pub(crate) links: Vec<Link>,
     /// The paths on which the arbiter lets the log write.
@@ -238,6 +252,7 @@ impl Node {
             other_lineages: BTreeMap::new(),
             retiming: None,
             lapse: LapseWatch::default(),
+            timed_changes: Vec::new(),
             links: vec![Link::default(); paths],
             writable_paths: Vec::new(),
             unsent: Vec::new(),

@@ -50,14 +50,7 @@ pub(crate) fn run_with(
     let mut world = build_world(plan, guards);
     world.set_timeline_detail(tells);
     world.trials = trials.take();
-    if let Some(rng) = plan.successor_stream() {
-        world.draw_successors_from(rng);
-    }
-    if world.is_san {
-        san_run::play(&mut world, plan);
-    } else {
-        play_storm(&mut world, plan);
-    }
+    play(&mut world, plan);
     world.counts.count_world(world.is_san);
     *trials = world.trials.take();
     Outcome {
@@ -65,6 +58,18 @@ pub(crate) fn run_with(
         counts: world.counts.clone(),
         violations: std::mem::take(&mut world.checkers.violations),
         timeline: std::mem::take(&mut world.timeline),
+    }
+}
+
+/// Plays a world from [`build_world`] to its end.
+pub(crate) fn play(world: &mut World, plan: &Plan) {
+    if let Some(rng) = plan.successor_stream() {
+        world.draw_successors_from(rng);
+    }
+    if world.is_san {
+        san_run::play(world, plan);
+    } else {
+        play_storm(world, plan);
     }
 }
 

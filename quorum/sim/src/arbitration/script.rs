@@ -6,6 +6,10 @@
 //! node N [options of `machine`]   adds a node
 //! node N as=M [options]   adds a clone of node M
 //! node N announces        adds a node that announces its withdrawal
+//! node N rehearses        adds a node that times reservation changes
+//! time-change N           asks N to time one now; `changes N` prints what it knows
+//! slow-changes D S        each reservation change takes D, for the span S
+//! move N                  gives N's running process new nexuses
 //! successor N M           N's next `park` or `release` is meant for node M
 //! start N...   kill N   restart N
 //! restart-elsewhere N     restarts N on a new nexus
@@ -29,10 +33,12 @@
 
 use crate::arbitration::disk::{Disk, MissingFeatures};
 use crate::arbitration::faults::Fault;
+use crate::arbitration::node::TimedChanges;
 use crate::arbitration::words::{CLUSTER, duration, holder_word, key, ms, registrations_word};
 use crate::arbitration::world::World;
 use crate::clock::Clock;
 use goldenscript::{Argument, Command};
+use quorum_core::arbitration::internal::{Message, Request};
 use quorum_core::arbitration::{Arbitration, Config, Guards, Mode, NodeNumber, Policy};
 use quorum_core::times::Profile;
 use scsi::logical_unit::Behaviour;
@@ -102,6 +108,9 @@ impl ScriptedWorld {
         if command.name == "before" {
             text = self.describe_succession(command)?;
         }
+        if command.name == "changes" {
+            text = self.describe_changes(command)?;
+        }
         match self.world.checkers.violations.first() {
             Some(violation) => Err(format!("{text}\nVIOLATED {violation}")),
             None => Ok(text),
@@ -120,6 +129,16 @@ impl ScriptedWorld {
         Ok(format!("no clean round of others after {until}{how}"))
     }
 
+    fn describe_changes(&mut self, command: &Command) -> Result<String, String> {
+        let (now, mut arguments) = (self.world.now(), command.consume_args());
+        let number = arguments.next_pos().and_then(|word| word.parse().ok());
+        let node = number.and_then(|number| self.world.node(number));
+        let node = node.ok_or("no such node")?;
+        let evidence = node.control.as_ref().ok_or("it is dead")?.change_evidence();
+        let outcome = evidence.outcome(node.clock.to_local_time(now));
+        Ok(format!("{} timed, {outcome:?}", node.timed_changes.len()))
+    }
+
     fn execute(&mut self, command: &Command) -> Result<(), String> {
         let mut arguments = command.consume_args();
         if command.name == "node" {
@@ -130,7 +149,11 @@ impl ScriptedWorld {
             "linger" => world.linger = duration(arguments.next_pos().ok_or("how long?")?)?,
             "power-loss" => world.lose_power(),
             "clear" => world.clear(key("x0e")?),
-            "disk" | "before" => {}
+            "disk" | "before" | "changes" => {}
+            "slow-changes" => {
+                let mut span = || duration(arguments.next_pos().ok_or("how long?")?);
+                world.slow_changes(span()?, span()?);
+            }
             "reset" => world.reset(),
             "run" => world.run(duration(arguments.next_pos().ok_or("how long?")?)?),
             "register" => {
@@ -177,6 +200,11 @@ impl ScriptedWorld {
             "restart" => world.start(node),
             "restart-drained" => world.start_drained(node),
             "restart-elsewhere" => world.start_on_new_nexus(node),
+            "move" => world.move_to_new_nexuses(node),
+            "time-change" => {
+                let (now, request) = (world.now(), Message::Request(Request::TimeChange));
+                world.node(node).ok_or("no such node")?.post(now, request);
+            }
             "pause" => world.pause(node),
             "resume" => world.resume(node),
             "park" => world.park(node),
@@ -233,7 +261,7 @@ impl ScriptedWorld {
     fn add(&mut self, command: &Command) -> Result<(), String> {
         let (mut config, rest) = config(command, self.guards)?;
         let mut copy_of = None;
-        let mut announces = false;
+        let (mut announces, mut timed_changes) = (false, TimedChanges::Never);
         for argument in rest {
             match argument {
                 Argument::KeyValue(name, number) if name == "as" => {
@@ -241,6 +269,9 @@ impl ScriptedWorld {
                     copy_of = Some(number.map_err(|_| format!("not a node: {name}"))?);
                 }
                 Argument::Positional(word) if word == "announces" => announces = true,
+                Argument::Positional(word) if word == "rehearses" => {
+                    timed_changes = TimedChanges::WhenIdle;
+                }
                 Argument::Positional(number) => {
                     config.node.0 = number
                         .parse()
@@ -259,6 +290,7 @@ impl ScriptedWorld {
         }
         if let Some(node) = self.world.node(number) {
             node.program.announces_withdrawal = announces;
+            node.program.timed_changes = timed_changes;
         }
         Ok(())
     }

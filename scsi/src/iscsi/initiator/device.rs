@@ -16,6 +16,7 @@ use super::session::{Direction, Event, Session};
 use super::url::{Portal, path_name};
 use crate::device::{Completion, Data, Device, DeviceError, ResetError};
 use crate::disk::attempt::STRAGGLER_WAIT;
+use crate::internal::harmless::echo_cdb;
 use crate::iscsi::chap::{Algorithm, Credentials};
 use crate::iscsi::negotiation::Preferences;
 use crate::iscsi::pdu::{Isid, Lun, TaskAnswer, TaskFunction};
@@ -492,6 +493,11 @@ impl Nexus {
         data: Data<'_>,
         deadline: Instant,
     ) -> Result<Completion, DeviceError> {
+        if let Data::Out(bytes @ [_, ..]) = data
+            && *cdb == echo_cdb()
+        {
+            return self.echo(bytes, deadline);
+        }
         self.wait_until(
             |session| session.is_window_open() && !session.has_too_many_abandoned_tasks(),
             "the target is not accepting more commands",
@@ -535,6 +541,22 @@ impl Nexus {
             },
         )?;
         ended.map_err(DeviceError::Transport)
+    }
+
+    /// Sends data in a ping, and waits for the reply.
+    fn echo(&mut self, data: &[u8], deadline: Instant) -> Result<Completion, DeviceError> {
+        // The target returns the data.
+        let most = self.options.wishes.receive_bytes_max as usize;
+        let (data, mut sent) = (&data[..data.len().min(most)], 0);
+        self.exchange(
+            &[],
+            deadline,
+            |session, connection| {
+                sent = session.ping_with(data, |request| connection.queue(&request));
+            },
+            |event| (event == Event::Pong).then_some(()),
+        )?;
+        Ok(completion(Status::GOOD, &[], sent))
     }
 
     fn send_task_function(

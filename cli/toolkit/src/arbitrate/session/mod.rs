@@ -13,6 +13,7 @@
 //! | `epochs` | a log that was replaced by an older one |
 //! | `freeze` | freezing and thawing that command |
 //! | `hand_over` | an operator's request to give the disk to a named node |
+//! | `rehearsal` | whether a takeover would work |
 //! | `start` | prerequisites for starting |
 //! | `term_end` | what the log records about the end of the term |
 //!
@@ -29,6 +30,7 @@ mod command;
 mod epochs;
 mod freeze;
 mod hand_over;
+mod rehearsal;
 mod start;
 mod term_end;
 
@@ -56,10 +58,11 @@ use nix::sys::signal::Signal;
 use qlog::internal::Ending;
 use qlog::{ClaimError, OpenError};
 use quorum_arbiter::arbiter::{
-    Arbiter, ArbiterEvent, ContendOptions, Notice, Scheduling, Settings, make_thread_urgent, now,
+    Arbiter, ArbiterEvent, ContendOptions, Notice, Scheduling, make_thread_urgent, now,
 };
 use quorum_arbiter::internal::hand_over::Successor;
 use quorum_arbiter::internal::presence::{Presence, PresenceFile, Program};
+use quorum_arbiter::internal::rehearsal::Report;
 use quorum_arbiter::keeper::{CommandUpdate, DEADLINE_EXPIRED_ERRNO, SupervisedCommand};
 use quorum_arbiter::log::{LogError, ParkError};
 use quorum_protocol::arbitration::{ClusterTag, Event, KeyParts, Mode};
@@ -111,6 +114,8 @@ enum Message {
     ThenExited(String),
     /// A finding from reading the log back.
     LogDamage(String),
+    /// A step of the takeover would fail, or works again.
+    Rehearsal(Report),
 }
 
 struct Session<'a> {
@@ -174,6 +179,8 @@ struct History {
     holder: Option<Reservation>,
     /// The latest disk error since the disk's state was last read.
     last_error: Option<String>,
+    /// Why a takeover would fail, according to the rehearsal.
+    failed_rehearsal: Option<String>,
     watchdog: Option<String>,
     /// The log or file system failure, if any.
     failure: Option<Failure>,
@@ -211,7 +218,7 @@ pub(super) fn run(
 ) -> Result<Attempt, Failure> {
     let began = clock::now();
     let (inbox_tx, incoming) = sync_channel(INBOX_MAX);
-    let Settings { config, .. } = &setup.settings;
+    let config = setup.settings.config.clone();
     let (cluster, node, times) = (config.cluster, config.node.0, config.times);
     let tenancy = tenancy_setup(args, config.mode, times.stop_time).build();
     let options = ContendOptions {
@@ -282,6 +289,7 @@ pub(super) fn run(
     }
     session.manager.set_status("contending for the disk");
     session.spawn_inbox_forwarders();
+    let _rehearsal = session.start_rehearsal(&config, &context.global);
     // This thread feeds the arbiter, so it needs the same priority as the arbiter's threads. Those
     // threads already report if the priority is denied.
     let _best_effort = make_thread_urgent();
@@ -394,6 +402,7 @@ impl Session<'_> {
                 let error = sent.err().map(|error| error.to_string());
                 self.step(Input::Marked { error, arrived });
             }
+            Message::Rehearsal(report) => self.on_rehearsal_report(&report),
             Message::LogClosed => self.arbiter.release(),
             Message::ThenExited(text) | Message::LogDamage(text) => {
                 self.print(What::Remark { text });
@@ -576,6 +585,8 @@ impl Session<'_> {
     fn finish(mut self, times: &Times, context: &mut Context) -> Attempt {
         let tenancy = self.tenancy.term_history().clone();
         let stopped = tenancy.stopped.as_ref().map(|why| self.as_requested(why));
+        let last_error = self.history.last_error.as_deref();
+        let failed_rehearsal = self.history.failed_rehearsal.as_deref();
         let ending = FinalState {
             disk: &self.args.disk,
             stopped: stopped.as_ref(),
@@ -586,7 +597,7 @@ impl Session<'_> {
             wait_expired: tenancy.waited_out,
             holder: self.history.holder.as_ref(),
             registered_peers: &self.history.registered_peers,
-            last_error: self.history.last_error.as_deref(),
+            last_error: last_error.map(|error| failed_rehearsal.unwrap_or(error)),
             thaw_obstacle: self.history.thaw_obstacle.take(),
             forced_exit: tenancy.left,
             watchdog: self.history.watchdog.as_deref(),

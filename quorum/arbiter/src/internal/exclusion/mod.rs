@@ -17,6 +17,7 @@ mod writes;
 
 pub use reads::ReadProbe;
 pub use reserving::{PendingProof, prove_on_unused_disk, prove_while_reserving};
+pub(super) use writes::probe_path;
 pub use writes::probe_writes;
 
 use scsi::disk::{AccessMethod, Disk, Identity};
@@ -83,7 +84,7 @@ pub fn open_second_nexus(
         }
     };
     let second = second.map_err(|why| format!("a second initiator cannot log in: {why}"))?;
-    if disk.identity.wwid.is_none() || second.identity.wwid != disk.identity.wwid {
+    if !scsi::disk::internal::is_same_unit(&disk.identity, &second.identity) {
         return Err("a second initiator does not find the same world-wide name".to_owned());
     }
     Ok(second)

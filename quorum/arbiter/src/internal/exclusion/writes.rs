@@ -21,23 +21,26 @@ const UNLIKELY_BYTE: u8 = 0xa5;
 /// Probes every path of `node` to a disk that another node holds. One open path disproves the disk,
 /// and a path that does not work is left out.
 pub fn probe_writes(disk: &mut Disk, node: NodeNumber, timeout: Duration) -> Exclusion {
-    let verdicts = disk.paths.chunks_mut(1).map(|path| {
-        let mut verdicts =
-            (0..ADMISSIONS_MAX).map(|_| match expect_admission(path, node, timeout) {
-                Ok(()) => Exclusion::Disproven,
-                Err(CommandError::Conflict) => Exclusion::Proven,
-                Err(CommandError::Failed(why)) => Exclusion::Unproven(why),
-            });
-        verdicts
-            .find(|verdict| *verdict != Exclusion::Disproven)
-            .unwrap_or(Exclusion::Disproven)
-    });
+    let paths = disk.paths.chunks_mut(1);
+    let verdicts = paths.map(|path| probe_path(path, node, timeout));
     let weightiest = verdicts.max_by_key(|verdict| match verdict {
         Exclusion::Unproven(_) => 0,
         Exclusion::Proven => 1,
         Exclusion::Disproven => 2,
     });
     weightiest.unwrap_or_else(|| Exclusion::Unproven("the disk has no path".to_owned()))
+}
+
+/// Like [`probe_writes`], for the one path in `path`.
+pub(crate) fn probe_path(path: &mut [Path], node: NodeNumber, timeout: Duration) -> Exclusion {
+    let mut verdicts = (0..ADMISSIONS_MAX).map(|_| match expect_admission(path, node, timeout) {
+        Ok(()) => Exclusion::Disproven,
+        Err(CommandError::Conflict) => Exclusion::Proven,
+        Err(CommandError::Failed(why)) => Exclusion::Unproven(why),
+    });
+    verdicts
+        .find(|verdict| *verdict != Exclusion::Disproven)
+        .unwrap_or(Exclusion::Disproven)
 }
 
 /// Succeeds if the path can write although nothing entitles it to.

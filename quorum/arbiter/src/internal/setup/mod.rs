@@ -24,7 +24,7 @@ mod writers;
 
 pub use error::SetupError;
 pub use host_files::{directories, settings};
-pub use identity::{ExpectedDisk, unique_name};
+pub use identity::{ExpectedDisk, WWID_CURE, name_in_files, no_wwid_warning, unique_name};
 pub use local_use::LocalUse;
 pub use sessions::SessionLocks;
 pub use shared_content::SharedContent;
@@ -118,6 +118,7 @@ impl CheckedDisk<'_> {
         let preparation = Preparation {
             has_old_writes,
             former_keys: Vec::new(),
+            rehearses_changes: false,
             locks: self.sessions.0,
         };
         Ok((ReadyDisk { disk, preparation }, warnings))
@@ -141,6 +142,11 @@ impl ReadyDisk {
     /// must never lead.
     pub fn succeed(&mut self, former_keys: Vec<Key>) {
         self.preparation.former_keys = former_keys;
+    }
+
+    /// Lets an owner time a reservation change now and then, because no challenger does.
+    pub const fn rehearse_changes(&mut self) {
+        self.preparation.rehearses_changes = true;
     }
 
     /// Locks the disk's nexuses on this host, and starts an arbiter on all its paths. `log` reads

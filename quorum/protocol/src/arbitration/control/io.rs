@@ -71,6 +71,8 @@ pub enum Request {
     SetReachable(bool),
     /// Sets the flags of future keys.
     SetMarks(KeyMarks),
+    /// Makes an owner that rehearses changes time one soon.
+    TimeChange,
 }
 
 /// One call of the machine.

@@ -10,6 +10,7 @@
 //! |---|---|
 //! | the order of inputs | [`Control::next_step`] |
 //! | a command's timeout, and which answers repeat it | `lane` |
+//! | when an owner times a reservation change | `rehearsal::changes` |
 //! | when a proof is void; when ownership is suspended or revoked | this file, `term_state` |
 //!
 //! A driver passes on what it has received, applies the next step if there is one, and carries out
@@ -36,8 +37,9 @@ pub use term_state::{Extension, TermState, Terms, WriteAccess};
 
 use super::internal::{
     InternalGuard, PathReport, Setup, add_path, can_outlast_pause, end_term, report_path,
-    writable_paths,
+    timed_change, writable_paths,
 };
+use super::rehearsal::{ChangeEvidence, ChangeTimer};
 use super::{Arbitration, Event, Input, Output, PathId, Stage, Status, Stopped};
 use crate::times::Times;
 use crate::{Instant, Machine as _};
@@ -56,6 +58,7 @@ pub struct Control {
     outlasts_pauses: bool,
     repeats_transitions: bool,
     lanes: Vec<Lane>,
+    changes: ChangeTimer,
     inbox: Inbox,
     queues: Queues,
     /// The outputs of the last step that have not become orders yet.
@@ -98,6 +101,11 @@ impl Control {
             outlasts_pauses: setup.outlasts_pauses,
             repeats_transitions: setup.guards.stands(InternalGuard::TransitionIsRepeated),
             lanes: (0..setup.config.paths).map(PathId).map(Lane::new).collect(),
+            changes: ChangeTimer::new(
+                setup.config.mode,
+                setup.config.times.command_bound,
+                setup.rehearses_changes,
+            ),
             inbox: Inbox::default(),
             queues: Queues::default(),
             outputs: VecDeque::new(),
@@ -119,6 +127,12 @@ impl Control {
     #[must_use]
     pub const fn ended(&self) -> Option<&Stopped> {
         self.ended.as_ref()
+    }
+
+    /// Returns what is known about the time of a reservation change.
+    #[must_use]
+    pub const fn change_evidence(&self) -> ChangeEvidence {
+        self.changes.evidence()
     }
 
     /// Accepts a message, which takes effect in a later step unless it only records a fact.
@@ -151,7 +165,7 @@ impl Control {
             }
             // An owner that should have a watchdog must not run without it.
             Message::WatchdogNotArmed => self.queues.ready.push_back(Input::Release),
-            Message::Request(request) => inbox.accept(machine, request),
+            Message::Request(request) => inbox.accept(machine, &mut self.changes, request),
         }
     }
 
@@ -242,6 +256,7 @@ impl Control {
                 if gives_up {
                     terms.update(|term, _| term.revoke());
                 }
+                self.time_changes(machine, now, &input);
                 machine.handle(now, input);
                 // The client has stopped its work, and no proof pets the watchdog during that wait.
                 if gives_up && waits_for_successor(machine) {
@@ -268,6 +283,21 @@ impl Control {
         }
         self.outputs.extend(machine.drain());
         self.is_term_stale = true;
+    }
+
+    /// Times the command that `input` answers, and lets the machine know whether a change is due.
+    fn time_changes(&mut self, machine: &mut Arbitration, now: Instant, input: &Input) {
+        if let Input::Answer {
+            id,
+            sent_at,
+            exchange,
+        } = input
+            && let super::Machine::Persistent(machine) = &mut machine.0
+        {
+            self.changes.on_answer(now, *id, *sent_at, &exchange.answer);
+            self.changes.set_hindrance(machine.change_hindrance());
+            machine.set_change_due(self.changes.is_due(now));
+        }
     }
 
     /// Returns the outputs of the last step that have not become orders yet, for an observer.
@@ -312,6 +342,10 @@ impl Control {
                 verb,
                 bound,
             } => {
+                self.changes.on_sent(path, id, &verb);
+                if timed_change(machine) == Some(id) {
+                    self.changes.on_rehearsal_sent(now);
+                }
                 let lane = &mut self.lanes[usize::from(path.0)];
                 return lane.perform(now, id, verb, bound, &mut self.queues);
             }
@@ -406,11 +440,12 @@ impl Control {
 }
 
 impl Inbox {
-    fn accept(&mut self, machine: &mut Arbitration, request: Request) {
+    fn accept(&mut self, machine: &mut Arbitration, changes: &mut ChangeTimer, request: Request) {
         match request {
             Request::Fed(at) => machine.record_client_alive(at),
             Request::SetReachable(is_reachable) => machine.set_reachable(is_reachable),
             Request::SetMarks(marks) => machine.set_marks(marks),
+            Request::TimeChange => changes.request(),
             Request::EndTerm => self.ends_term = true,
             Request::DiskWasReset => self.urgent.push_back(Step::DiskWasReset),
             Request::AllowContending => self.urgent.push_back(Step::AllowContending),

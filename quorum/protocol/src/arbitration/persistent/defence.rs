@@ -76,6 +76,10 @@ pub(super) struct Owning {
     round_pending: bool,
     /// A path that is being given the term's key.
     join: Option<PathJoin>,
+    /// Whether a path has newly registered the key during this term.
+    pub(super) has_joined: bool,
+    /// The outstanding REGISTER that only times a change.
+    pub(super) timed_change: Option<CommandId>,
     pub(super) fence: PathFence,
     aptpl: Aptpl,
 }
@@ -130,6 +134,8 @@ impl Owning {
             round: None,
             round_pending: false,
             join: None,
+            has_joined: false,
+            timed_change: None,
             fence: PathFence::default(),
             aptpl: Aptpl {
                 on_at: aptpl_at,
@@ -141,6 +147,16 @@ impl Owning {
 
     pub(super) const fn is_joining(&self) -> bool {
         self.join.is_some()
+    }
+
+    /// Returns whether the term has nothing to do on the disk before its next round.
+    pub(super) const fn is_idle(&self) -> bool {
+        self.round.is_none()
+            && !self.round_pending
+            && self.join.is_none()
+            && self.timed_change.is_none()
+            && self.fence.awaited.is_none()
+            && self.aptpl.outstanding.is_none()
     }
 
     /// Returns the path on which a REGISTER in flight may newly register the key.
@@ -162,6 +178,7 @@ impl Owning {
     ) {
         self.term.normalize(now);
         self.fence.awaited = self.fence.awaited.and_then(rename);
+        self.timed_change = self.timed_change.and_then(rename);
         if let Some(round) = &mut self.round {
             round.found_at = normalize_instant(round.found_at, now);
             round.clean_at = round.clean_at.map(|at| normalize_instant(at, now));
@@ -358,6 +375,10 @@ impl Persistent {
             self.on_join_response(&answer);
             return;
         }
+        if owning.timed_change.take_if(|sent| *sent == id).is_some() {
+            self.on_timed_change_response(path, &answer);
+            return;
+        }
         if let Some((_, generation)) = owning.aptpl.outstanding.take_if(|(out, _)| *out == id) {
             self.on_aptpl_response(path, generation, &answer);
             return;
@@ -451,8 +472,11 @@ impl Persistent {
                 }
             }
             Verdict::Alone => {
-                self.on_clean_round(sent_at);
-                self.check_aptpl(path, state.generation);
+                if !self.stop_on_new_nexus(path, state) {
+                    self.on_clean_round(sent_at);
+                    self.check_aptpl(path, state.generation);
+                    self.time_change(path);
+                }
             }
             // Another path's read has already triggered the change.
             Verdict::Others(_) | Verdict::NoHolder if changing => {}
@@ -777,6 +801,7 @@ impl Persistent {
                     self.paths.set_shares_registration(path, true);
                     self.paths.accept_term_key(path, key);
                 }
+                owning.has_joined |= !tests_sharing;
                 owning.round_pending |= !self.paths.paths_lacking_key(key).is_empty();
                 self.dispatch.emit(Event::Registered { path, key });
                 self.dispatch.emit(Event::Path { path, usable: true });

@@ -22,6 +22,8 @@
 //! * [`challenge`] notes the holder, waits, checks and takes;
 //! * [`win`] turns a take into a term;
 //! * [`defence`] runs the rounds;
+//! * [`timed_change`] times a reservation change between two rounds;
+//! * [`new_nexus`] ends the term of a host that has moved to another nexus;
 //! * [`lost_writes`] fences a path of this node;
 //! * [`pause`] lets a term outlast a pause of the disk, if its key cannot return ([`returning_key`]);
 //! * [`power_loss`] retakes the disk;
@@ -52,6 +54,7 @@ mod crowd;
 mod defence;
 mod leave;
 mod lost_writes;
+mod new_nexus;
 mod old_writes;
 mod paths;
 mod pause;
@@ -62,6 +65,7 @@ mod removals;
 mod responses;
 mod returning_key;
 mod successor;
+mod timed_change;
 mod twins;
 mod verdict;
 mod win;
@@ -69,6 +73,7 @@ mod withdrawal;
 
 pub use successor::is_mark_for;
 
+use super::choice::{Nexuses, reservation_type};
 use super::dispatch::{CommandSequence, Dispatch, NORMALIZED_NOW, failure_text, normalize_instant};
 use super::guards::Guard;
 use super::internal::{InternalGuard, InternalGuards, PathTraits, Setup};
@@ -168,6 +173,8 @@ pub(crate) struct Persistent {
     former_keys: Vec<Key>,
     /// This node's key and the holder's, in the last take whose outcome is unknown.
     unanswered_take: Option<(Key, Key)>,
+    /// Whether an owner should time a reservation change.
+    is_change_due: bool,
     guards: InternalGuards,
 }
 
@@ -210,6 +217,7 @@ impl Persistent {
             announces_withdrawal,
             former_keys,
             shortens_hand_over,
+            rehearses_changes: _,
             guards,
         } = setup;
         assert!(config.paths > 0, "an arbiter needs a path");
@@ -252,6 +260,7 @@ impl Persistent {
             announces_withdrawal,
             former_keys,
             unanswered_take: None,
+            is_change_due: false,
             guards,
         };
         if let Some(marks) = marks {
@@ -423,21 +432,15 @@ impl Persistent {
         (machine, renamed)
     }
 
-    /// Returns the reservation type to use. If this node has one nexus, only the holder may write.
-    /// If it has several, all of them must be able to write.
+    /// Returns the reservation type for this node's nexuses, as the last state shows them.
     fn wanted_kind(&self) -> ReservationType {
-        let nexuses = self.seen.as_ref().map_or(0, |state| {
-            let own = |registration: &&Registration| Some(registration.key) == self.key;
-            state.registrations.iter().filter(own).count()
-        });
-        let shared = ReservationType::WriteExclusiveRegistrantsOnly;
-        let may_grow = self.path_traits.may_grow && probe::has_type(&self.capabilities, shared);
-        let several = self.dispatch.config.paths > 1 || nexuses > 1 || may_grow;
-        if several && !self.capabilities.host_registration {
-            shared
-        } else {
-            ReservationType::WriteExclusive
-        }
+        let seen = self.seen.as_ref().zip(self.key);
+        let nexuses = Nexuses {
+            paths: self.dispatch.config.paths.into(),
+            registered: seen.map_or(0, |(state, key)| verdict::count_registrations(state, key)),
+            may_grow: self.path_traits.may_grow,
+        };
+        reservation_type(&self.capabilities, nexuses)
     }
 
     fn stands(&self, guard: InternalGuard) -> bool {

@@ -331,7 +331,8 @@ impl Persistent {
 
     /// Explains a nexus that has none of this node's keys, and so probably one of a peer's.
     fn explain_unknown_key(&self) -> String {
-        const SHARED_NAME: &str = "another machine has the same initiator name or host ID";
+        const SHARED_NAME: &str = "another machine has the same initiator name or host ID, or is \
+                                   a guest on the same host";
         let registrations = self.seen.iter().flat_map(|state| &state.registrations);
         let peers = registrations.filter_map(|one| match self.owner_of(one.key) {
             KeyOwner::Peer(node) => Some(node.0),

@@ -508,6 +508,7 @@ impl World {
             announces_withdrawal: false,
             former_keys: Vec::new(),
             shortens_hand_over: true,
+            rehearses_changes: false,
             guards: InternalGuards::ALL_ON,
         };
         node.machine = Some(setup.build());

@@ -3,6 +3,7 @@
 
 use super::{Step, World};
 use crate::arbitration::checkers::Property;
+use crate::arbitration::node::TimedChanges;
 use crate::arbitration::turns::Turn;
 use quorum_core::arbitration::internal::{
     self, Control, LogQuery, Message, Order, Request, Setup, TermState, Terms as _, lineage,
@@ -34,9 +35,11 @@ impl World {
             former_keys: node.seen.former_keys.clone(),
             // Larger worlds mix versions, but the oldest could not freeze.
             shortens_hand_over: !node.number.is_multiple_of(3) || program.freeze_for.is_some(),
+            rehearses_changes: program.timed_changes != TimedChanges::Never,
             guards: program.guards,
         });
         (node.control, node.machine) = (Some(control), Some(machine));
+        node.timed_changes.clear();
         self.run_arbiter(index);
     }
 
@@ -114,6 +117,7 @@ impl World {
             self.counts.count_transition(node.config.mode, from, to);
         }
         self.watch_outputs(index, from, to, &outputs);
+        self.watch_rehearsal(index, to, &outputs);
         let owns = |stage| matches!(stage, Stage::Held | Stage::Owner);
         if owns(from) && owns(to) {
             self.watch_owner(index, input.as_ref().unwrap_or(&Input::Tick));

@@ -186,7 +186,7 @@ impl World {
         }
         let owner = self.holding_owner();
         let was_open = self.disk.is_open();
-        let exchange = self.disk.perform(effect.nexus, &effect.verb);
+        let exchange = self.perform_watched(effect.nexus, &effect.verb);
         self.trace_detail(|| {
             format!(
                 "   n{} {}{} -> {}",

@@ -10,6 +10,7 @@
 //! | `keeper` | stopping, freezing and thawing a node's command |
 //! | `lapses` | what is observed of twins and of lapsed terms |
 //! | `operator` | starting processes again, and machines that visit |
+//! | `rehearsals` | the steps of a takeover, and the changes that an owner times |
 //! | `retimes` | `qctl log retime`, and the times in the log's label |
 //! | `storage_network` | faults of paths and of the array; what must survive them |
 //! | `successors` | hand-overs to a named node |
@@ -30,6 +31,7 @@ mod commands;
 mod keeper;
 mod lapses;
 mod operator;
+mod rehearsals;
 pub(super) mod retimes;
 mod stalls;
 mod storage_network;

@@ -352,6 +352,16 @@ impl Session {
         true
     }
 
+    /// Sends a ping with as much of `data` as one PDU may carry, in place of any outstanding one.
+    /// Returns the number of bytes sent.
+    pub(super) fn ping_with(&mut self, data: &[u8], mut send: impl FnMut(Request)) -> usize {
+        let data = &data[..data.len().min(self.parameters.send_bytes_max as usize)];
+        let tag = self.allocate_task_tag();
+        self.ping = Some(tag);
+        send(self.nop_out(tag, NO_TAG, Lun::default(), data.to_vec()));
+        data.len()
+    }
+
     fn nop_out(&self, task_tag: u32, transfer_tag: u32, lun: Lun, data: Vec<u8>) -> Request {
         Request::NopOut(NopOut {
             immediate: true,

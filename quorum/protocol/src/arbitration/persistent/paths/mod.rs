@@ -82,6 +82,10 @@ impl Paths {
         self.list.push(Path::new());
     }
 
+    pub(super) const fn count(&self) -> usize {
+        self.list.len()
+    }
+
     fn get(&mut self, path: PathId) -> Option<&mut Path> {
         self.list.get_mut(usize::from(path.0))
     }

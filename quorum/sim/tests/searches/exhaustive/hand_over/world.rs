@@ -151,6 +151,7 @@ impl World {
             announces_withdrawal: false,
             former_keys: Vec::new(),
             shortens_hand_over: version != Version::Released,
+            rehearses_changes: false,
             guards: InternalGuards::ALL_ON,
         }
         .build();

@@ -1,0 +1,55 @@
+//! Rehearses the takeover while this node waits, and prints what would fail.
+
+use super::{Message, Session};
+use crate::arbitrate::record::What;
+use crate::common::Global;
+use crate::disk::opening::open_without_usages;
+use quorum_arbiter::internal::rehearsal::{Report, WaitingRehearsal};
+use quorum_arbiter::internal::setup::OPEN_TIMEOUT;
+use quorum_protocol::arbitration::Config;
+use scsi::disk::Options;
+
+impl Session<'_> {
+    /// Starts the rehearsal, which lasts as long as its handle. Blocks matter only to a log on this
+    /// disk and to a file system.
+    pub(super) fn start_rehearsal(
+        &mut self,
+        config: &Config,
+        global: &Global,
+    ) -> Option<WaitingRehearsal> {
+        let has_log = self.log.as_ref().is_some_and(|log| log.lun().is_some());
+        let (name, global) = (self.args.disk.clone(), global.clone());
+        let open = move || {
+            let options = Options {
+                bound: OPEN_TIMEOUT,
+                ..Options::default()
+            };
+            open_without_usages(&name, &global, &options).ok()
+        };
+        let open = (has_log || self.args.mount.is_some()).then(|| Box::new(open) as _);
+        let inbox = self.inbox_tx.clone();
+        let report = move |report| {
+            let _loop_is_over = inbox.send(Message::Rehearsal(report));
+        };
+        WaitingRehearsal::start(&self.arbiter, config, open, report)
+            .inspect_err(|why| self.print_remark(&format!("cannot rehearse a takeover: {why}")))
+            .ok()
+    }
+
+    pub(super) fn on_rehearsal_report(&mut self, report: &Report) {
+        let (failure, words) = (&report.failure, report.to_string());
+        if !report.would_fail {
+            self.history.failed_rehearsal = None;
+        } else if !report.has_ended {
+            self.history.failed_rehearsal = Some(words.clone());
+        }
+        self.print(What::Rehearsal {
+            failed: !report.has_ended,
+            would_fail: report.would_fail,
+            step: failure.step.name().to_owned(),
+            path: failure.path.clone(),
+            cause: failure.cause.name().to_owned(),
+            words,
+        });
+    }
+}
