@@ -59,7 +59,8 @@ pub(crate) struct Args {
     iqn: String,
     /// The disk's behaviour: standard, lio, tgt or hostile; optionally followed by comma-separated
     /// quirks of real arrays: redirects, one-algorithm, ends-silent, standby, one-registration,
-    /// preempt-spares
+    /// preempt-spares, no-reset, no-abort, no-barrier, host-multipath, no-wwid, slow-changes,
+    /// alua-transition
     #[arg(long, value_name = "NAME", default_value = "standard", value_parser = crate::common::named::behaviour_parser(parse_behaviour_spec), hide_possible_values = true)]
     behaviour: BehaviourSpec,
     /// The seed for the random choices of `hostile`

@@ -1,8 +1,9 @@
 //! The target's backend: the logical unit, its storage, and the schedule of faults to inject.
 
-use super::quirks::Quirk;
+use super::hidden_path;
+use super::quirks::{Quirk, SLOW_CHANGE};
 use crate::device::schedule::{Action, Schedule};
-use crate::logical_unit::{LogicalUnit, Media, MediaError, Nexus, Outcome, Tag};
+use crate::logical_unit::{Accepted, LogicalUnit, Media, MediaError, Nexus, Outcome, Tag};
 use crate::reservation::Key;
 use crate::wire::cdb::{Cdb, Command, PrOutAction};
 use crate::wire::sense::Sense;
@@ -31,6 +32,8 @@ pub struct Backend<S> {
     schedule: Schedule,
     hung: bool,
     pub(super) quirks: Vec<Quirk>,
+    /// Whether the last write took a hidden path.
+    wrote_on_hidden_path: bool,
 }
 
 impl<S: Store> Backend<S> {
@@ -43,6 +46,7 @@ impl<S: Store> Backend<S> {
             schedule,
             hung: false,
             quirks: Vec::new(),
+            wrote_on_hidden_path: false,
         }
     }
 
@@ -74,6 +78,51 @@ impl<S: Store> Backend<S> {
         }
     }
 
+    /// Returns the fault for this command: a scheduled one, or else the delay of a quirk.
+    pub(super) fn command_fault(&mut self, cdb: &Cdb) -> Option<Action> {
+        let is_slow = self.quirks.contains(&Quirk::SlowChanges) && changes_reservations(cdb);
+        self.scheduled_fault(|rules| rules.next_command(cdb))
+            .or(is_slow.then_some(Action::Delay(SLOW_CHANGE)))
+    }
+
+    fn hides_paths(&self) -> bool {
+        self.quirks.contains(&Quirk::HostMultipath)
+    }
+
+    /// Returns the hidden nexus if this command of `nexus` reaches the unit through it.
+    fn detour(&mut self, nexus: &Nexus, cdb: &Cdb) -> Option<Nexus> {
+        let is_write = || matches!(Command::parse(cdb.as_bytes()), Ok(Command::Write { .. }));
+        if !self.hides_paths() || !is_write() {
+            return None;
+        }
+        self.wrote_on_hidden_path = !self.wrote_on_hidden_path;
+        self.wrote_on_hidden_path
+            .then(|| hidden_path::ready(&mut self.unit, nexus, &mut self.store))
+    }
+
+    /// Queues a command if the unit admits it.
+    pub(super) fn accept(&mut self, nexus: &Nexus, cdb: &Cdb, data_out: &[u8]) -> Accepted {
+        let detour = self.detour(nexus, cdb);
+        self.unit
+            .accept(detour.as_ref().unwrap_or(nexus), cdb, data_out)
+    }
+
+    /// Handles the end of a session.
+    pub(super) fn nexus_loss(&mut self, nexus: &Nexus) {
+        self.unit.nexus_loss(nexus);
+        if self.hides_paths() {
+            self.unit.nexus_loss(&hidden_path::behind(nexus));
+        }
+    }
+
+    /// Aborts every command of a session.
+    pub(super) fn abort_task_set(&mut self, nexus: &Nexus) {
+        self.unit.abort_task_set(nexus);
+        if self.hides_paths() {
+            self.unit.abort_task_set(&hidden_path::behind(nexus));
+        }
+    }
+
     /// Returns whether the unit has stopped responding.
     pub(super) const fn is_hung(&self) -> bool {
         self.hung
@@ -86,7 +135,14 @@ impl<S: Store> Backend<S> {
         {
             return GOOD_OUTCOME;
         }
-        self.perform_and_persist(cdb, |unit, store| unit.execute(nexus, cdb, data_out, store))
+        let (detour, hides_paths) = (self.detour(nexus, cdb), self.hides_paths());
+        self.perform_and_persist(cdb, |unit, store| {
+            let outcome = unit.execute(detour.as_ref().unwrap_or(nexus), cdb, data_out, store);
+            if hides_paths && outcome.status == Status::GOOD {
+                hidden_path::repeat_registration(unit, nexus, cdb, data_out, store);
+            }
+            outcome
+        })
     }
 
     /// Returns whether the reservation holder is using this command to preempt a non-holder.
@@ -111,9 +167,16 @@ impl<S: Store> Backend<S> {
     /// Executes a queued command whose data has arrived. Returns `None` if the command was aborted.
     pub(super) fn run(&mut self, tag: Tag, cdb: &Cdb, data_out: Vec<u8>) -> Option<Outcome> {
         let mut outcome = None;
+        let repeated = (self.unit.waiting())
+            .find(|(queued, _)| *queued == tag)
+            .filter(|_| self.hides_paths() && changes_reservations(cdb))
+            .map(|(_, nexus)| (nexus.clone(), data_out.clone()));
         let kept = self.perform_and_persist(cdb, |unit, store| {
             unit.supply(tag, data_out);
             outcome = unit.run(tag, store);
+            if let Some((nexus, list)) = repeated.filter(|_| outcome == Some(GOOD_OUTCOME)) {
+                hidden_path::repeat_registration(unit, &nexus, cdb, &list, store);
+            }
             outcome.clone().unwrap_or(GOOD_OUTCOME)
         });
         outcome.map(|_| kept)
@@ -126,7 +189,7 @@ impl<S: Store> Backend<S> {
         cdb: &Cdb,
         perform: impl FnOnce(&mut LogicalUnit, &mut S) -> Outcome,
     ) -> Outcome {
-        if cdb.as_bytes().first() != Some(&PERSISTENT_RESERVE_OUT) {
+        if !changes_reservations(cdb) {
             return perform(&mut self.unit, &mut self.store);
         }
         let before = self.unit.clone();
@@ -142,6 +205,10 @@ impl<S: Store> Backend<S> {
         }
         outcome
     }
+}
+
+fn changes_reservations(cdb: &Cdb) -> bool {
+    cdb.as_bytes().first() == Some(&PERSISTENT_RESERVE_OUT)
 }
 
 const GOOD_OUTCOME: Outcome = Outcome {

@@ -11,7 +11,7 @@
 
 use super::backend::Store;
 use super::portal::{DEFERRED_WORK_MAX, DeferredWork, Work};
-use super::quirks::is_allowed_in_standby;
+use super::quirks::{is_allowed_in_standby, rejection};
 use super::session::{Context, Effect, Session, TASKS_MAX, Task};
 use crate::device::schedule::{Action, truncated_write};
 use crate::iscsi::negotiation::Parameters;
@@ -193,8 +193,11 @@ impl Session {
                 context,
             );
         }
+        if let Some(sense) = rejection(&context.backend.quirks, context.now, &cdb) {
+            return self.complete_command(&command, needed, check_condition(sense), context);
+        }
         if command.write && command.expected_bytes != needed && is_compare_and_write(&cdb) {
-            let outcome = match context.backend.unit.accept(&self.nexus, &cdb, &[]) {
+            let outcome = match context.backend.accept(&self.nexus, &cdb, &[]) {
                 Accepted::Ended(outcome) => outcome,
                 Accepted::Waits(tag) => {
                     context.backend.unit.abort(tag);
@@ -216,7 +219,7 @@ impl Session {
             let outcome = status_only_outcome(Status::TASK_SET_FULL);
             return self.complete_command(&command, needed, outcome, context);
         }
-        match context.backend.unit.accept(&self.nexus, &cdb, &[]) {
+        match context.backend.accept(&self.nexus, &cdb, &[]) {
             Accepted::Ended(outcome) => self.complete_command(&command, needed, outcome, context),
             Accepted::Waits(tag) => {
                 let task_tag = command.task_tag;
@@ -314,15 +317,12 @@ impl Session {
         data: &[u8],
         context: &mut Context<'_, S>,
     ) -> Effect {
-        let Some(action) = context
-            .backend
-            .scheduled_fault(|rules| rules.next_command(cdb))
-        else {
+        let Some(action) = context.backend.command_fault(cdb) else {
             let outcome = context.backend.execute(&self.nexus, cdb, data);
             return self.complete_command(command, needed, outcome, context);
         };
         if let Action::LateEffect(span) = action {
-            return match context.backend.unit.accept(&self.nexus, cdb, data) {
+            return match context.backend.accept(&self.nexus, cdb, data) {
                 Accepted::Ended(_) => self.withhold_response(command),
                 Accepted::Waits(tag) => {
                     self.defer_effect(command, tag, cdb, data.to_vec(), span, context);
@@ -351,10 +351,7 @@ impl Session {
             data,
             ..
         } = pending;
-        let Some(action) = context
-            .backend
-            .scheduled_fault(|rules| rules.next_command(&cdb))
-        else {
+        let Some(action) = context.backend.command_fault(&cdb) else {
             // An aborted command gets no response.
             return match context.backend.run(tag, &cdb, data) {
                 Some(outcome) => self.complete_command(&command, needed, outcome, context),
@@ -479,7 +476,7 @@ impl Session {
                 perform(context)
             }
             Action::NexusLoss => {
-                context.backend.unit.nexus_loss(&self.nexus);
+                context.backend.nexus_loss(&self.nexus);
                 perform(context)
             }
             Action::PowerCycle => {

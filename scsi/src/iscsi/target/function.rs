@@ -9,6 +9,7 @@
 //! | TARGET COLD RESET | all | as above, and all sessions terminate |
 
 use super::backend::Store;
+use super::quirks::fails_resets;
 use super::session::{Context, Effect, Session, Task};
 use crate::device::schedule::{Action, Subject};
 use crate::iscsi::pdu::{Response, TaskAnswer, TaskFunction, TaskRequest, TaskResponse};
@@ -38,6 +39,10 @@ impl Session {
         pdu: &TaskRequest,
         context: &mut Context<'_, S>,
     ) -> (TaskAnswer, Effect) {
+        if reset_subject(pdu.function).is_some() && fails_resets(&context.backend.quirks) {
+            // iSCSI has no response "failed". Our initiator treats this one like the kernel's EIO.
+            return (TaskAnswer::NO_TASK, Effect::None);
+        }
         let unit = &mut context.backend.unit;
         let lun_exists = pdu.lun.number() == Some(super::LUN);
         match pdu.function {
@@ -59,7 +64,7 @@ impl Session {
             }
             TaskFunction::AbortTask => (self.abort_task(pdu, context), Effect::None),
             TaskFunction::AbortTaskSet => {
-                unit.abort_task_set(&self.nexus);
+                context.backend.abort_task_set(&self.nexus);
                 self.tasks.clear();
                 (TaskAnswer::COMPLETE, Effect::None)
             }

@@ -14,7 +14,7 @@
 //! | `command` | a SCSI command's data and response (pure) |
 //! | `function` | task management (pure) |
 //! | `backend` | the unit, its store, and scheduled faults |
-//! | `quirks` | named quirks of real arrays |
+//! | `quirks`, `hidden_path` | named quirks of real arrays and hypervisors |
 //! | `store` | the file: blocks, and the state that survives a power loss |
 //! | `server` | sockets, the clock and shutdown |
 //!
@@ -32,6 +32,7 @@
 mod backend;
 mod command;
 mod function;
+mod hidden_path;
 mod login;
 mod portal;
 mod quirks;

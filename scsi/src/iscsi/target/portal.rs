@@ -230,7 +230,7 @@ impl<S: Store> Target<S> {
         }) = self.connections.remove(&id)
             && session.has_nexus()
         {
-            self.backend.unit.nexus_loss(&session.nexus);
+            self.backend.nexus_loss(&session.nexus);
         }
     }
 
@@ -407,7 +407,7 @@ impl<S: Store> Target<S> {
         if let Phase::Session(session) = std::mem::replace(&mut connection.phase, unfinished)
             && session.has_nexus()
         {
-            self.backend.unit.nexus_loss(&session.nexus);
+            self.backend.nexus_loss(&session.nexus);
         }
     }
 

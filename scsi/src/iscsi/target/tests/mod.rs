@@ -4,6 +4,7 @@ mod bounds;
 mod commands;
 mod faults;
 mod login;
+mod quirks;
 mod sessions;
 
 use super::backend::{Backend, Store};
