@@ -31,6 +31,53 @@ fn one_url_is_enough_to_prove_enforcement() {
     assert_eq!(document["not_proven"], 0, "{document:#}");
 }
 
+#[test]
+fn a_disk_needs_only_the_type_and_the_barrier_that_an_arbiter_would_use() {
+    for (option, takeover, other, answer) in [
+        (
+            "--behaviour=no-reset",
+            "passed",
+            "reset-keeps",
+            "not-proven",
+        ),
+        (
+            "--behaviour=no-abort",
+            "not-proven",
+            "reset-keeps",
+            "passed",
+        ),
+        ("--behaviour=no-barrier", "failed", "as-before", "passed"),
+        (
+            "--behaviour=host-multipath",
+            "passed",
+            "holder-writes",
+            "passed",
+        ),
+        (
+            "--fault=first 2 on PR-OUT: sense 02/04/0a; first 2 on WRITE: sense 02/04/0a; \
+             at 9 on PR-IN: sense 02/04/0a; at 2 on PR-RESERVE: sense 02/04/0a",
+            "passed",
+            "holder-writes",
+            "passed",
+        ),
+    ] {
+        let disk = Disk::serve_with_qctl(&[option]);
+        let line = ["disk", "check", &disk.url, "--destructive", "--timeout=30s"];
+        let (_, document, stderr) = disk.hosts.run(1, &line);
+        let points = document["points"].as_array();
+        let points = points.unwrap_or_else(|| panic!("{option}: {document} {stderr}"));
+        for point in points {
+            match point["name"].as_str().unwrap() {
+                "abort-takes" => assert_eq!(point["answer"], takeover, "{option}: {point}"),
+                name if name == other => assert_eq!(point["answer"], answer, "{option}: {point}"),
+                "fast-enough" => {}
+                _ => assert_ne!(point["answer"], "failed", "{option}: {point}"),
+            }
+        }
+        assert!(document["latency"]["change_us"].is_u64(), "{option}");
+    }
+}
+
 /// Forwards a connection to the target, and reports the initiator name from the login request.
 fn relay(mut initiator: TcpStream, target: &str, names: &Sender<String>) -> std::io::Result<()> {
     let mut target = TcpStream::connect(target)?;

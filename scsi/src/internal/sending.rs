@@ -54,7 +54,7 @@ pub fn read_capabilities(paths: &mut [Path], timeout: Duration) -> Result<Capabi
 
 /// Sends an operation on the path at `index`, and repeats it after a unit attention, which means
 /// that it was not executed.
-pub(super) fn send(paths: &mut [Path], index: usize, verb: &Verb, timeout: Duration) -> Answer {
+pub fn send(paths: &mut [Path], index: usize, verb: &Verb, timeout: Duration) -> Answer {
     let (is_only_path, path) = (paths.len() == 1, &mut paths[index].reservations);
     let mut perform = || busy::perform(path, verb, timeout, is_only_path, || true).answer;
     let mut answer = perform();

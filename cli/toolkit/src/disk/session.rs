@@ -14,7 +14,7 @@ use scsi::disk::{AccessMethod, Disk, Identity, Options, Purpose};
 use scsi::internal::own::{self, Attribution};
 use scsi::internal::session_lock::SessionLock;
 use scsi::internal::write_probe::{SessionMatch, match_session};
-use scsi::internal::{is_path_failure, unopened_paths};
+use scsi::internal::{busy, is_path_failure, unopened_paths};
 use scsi::reservation::{
     Answer, Attention, Capabilities, Exchange, Key, NexusId, PersistentState, Registration, Reply,
     Verb,
@@ -87,6 +87,8 @@ pub struct Session {
     working: usize,
     /// Whether the paths have been probed. Until then, all count as working.
     is_probed: bool,
+    /// Whether a command is repeated while the disk is busy or in transition.
+    is_patient: bool,
     /// Unit attentions that were drained while probing the paths. The next read of the disk's state
     /// reports them.
     pending_attentions: Vec<PathAttention>,
@@ -229,6 +231,7 @@ impl Session {
         let mut session = Self {
             working: disk.paths.len(),
             is_probed: false,
+            is_patient: false,
             pending_attentions: Vec::new(),
             disk,
             _nexus_lock: lock,
@@ -351,7 +354,16 @@ impl Session {
         if self.trace {
             output::trace(&format!("{}: -> {}", path.name, words::describe_verb(verb)));
         }
+        if self.is_patient {
+            return busy::perform(&mut path.reservations, verb, self.timeout, true, || true);
+        }
         path.reservations.perform(verb, self.timeout)
+    }
+
+    /// Repeats each later command within its timeout while the disk is busy or in transition, as an
+    /// arbiter does.
+    pub(super) const fn repeat_transient_answers(&mut self) {
+        self.is_patient = true;
     }
 
     /// Performs a read operation over the first path that responds.
@@ -493,6 +505,7 @@ pub(super) mod sessions {
         Session {
             working: disk.paths.len(),
             is_probed: false,
+            is_patient: false,
             pending_attentions: Vec::new(),
             disk,
             _nexus_lock: None,

@@ -58,6 +58,16 @@ pub fn better_profile(times: &Times, round_trip: Duration) -> Option<Profile> {
 /// Compares a disk with `times`, in words that follow the disk's name.
 #[must_use]
 pub fn describe(times: &Times, round_trip: Duration) -> String {
+    describe_time_of("a command", times, round_trip)
+}
+
+/// Like [`describe`], for the time of a reservation change, which has the limits of any command.
+#[must_use]
+pub fn describe_change(times: &Times, took: Duration) -> String {
+    describe_time_of("a reservation change", times, took)
+}
+
+fn describe_time_of(what: &str, times: &Times, round_trip: Duration) -> String {
     let is_named = |one: &Profile| Mode::ALL.iter().any(|mode| one.times(*mode) == *times);
     let subject = match Profile::ALL.into_iter().find(is_named) {
         Some(profile) => format!("the profile {}", profile.name()),
@@ -69,9 +79,9 @@ pub fn describe(times: &Times, round_trip: Duration) -> String {
     let (expected, limit) = (expected.as_millis(), limit.as_millis());
     match Fit::of(times, round_trip) {
         Fit::Good | Fit::Marginal => format!(
-            "takes {took} ms for a command; {subject} expects {expected} ms and allows {limit} ms"
+            "takes {took} ms for {what}; {subject} expects {expected} ms and allows {limit} ms"
         ),
-        Fit::TooSlow => format!("takes {took} ms for a command, but {subject} allows {limit} ms"),
+        Fit::TooSlow => format!("takes {took} ms for {what}, but {subject} allows {limit} ms"),
     }
 }
 

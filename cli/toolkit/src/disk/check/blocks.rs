@@ -5,7 +5,9 @@ use super::io_outcome::IoOutcome;
 use crate::common::exit::Failure;
 use crate::disk::session::{PathAttention, Session};
 use quorum_arbiter::block::content;
-use scsi::device::Data;
+use scsi::device::{Completion, Data};
+use scsi::internal::busy;
+use scsi::internal::transient::Transient;
 use scsi::reservation::Verb;
 use scsi::wire::cdb::{Access, BlockRange, Command};
 use scsi::wire::status::Status;
@@ -161,14 +163,26 @@ fn execute(
     session: &mut Session,
     path: usize,
     command: &Command,
-    data: Data<'_>,
+    mut data: Data<'_>,
     wanted: usize,
 ) -> IoOutcome {
     let timeout = session.timeout();
     let Some(device) = &mut session.disk.paths[path].device else {
         return IoOutcome::Failed("this transport does not support block I/O".to_owned());
     };
-    match device.execute(&command.cdb(), data, timeout) {
+    let is_read = matches!(data, Data::In(_));
+    let send = |left| {
+        let data = match &mut data {
+            Data::None => Data::None,
+            Data::In(buffer) => Data::In(buffer),
+            Data::Out(bytes) => Data::Out(bytes),
+        };
+        device.execute(&command.cdb(), data, left)
+    };
+    let was_busy = |result: &Result<Completion, _>| {
+        (result.as_ref()).is_ok_and(|done| Transient::of_completion(done, is_read).is_some())
+    };
+    match busy::repeat(timeout, send, was_busy, || true) {
         Ok(done) if done.status == Status::RESERVATION_CONFLICT => IoOutcome::Refused,
         Ok(done) if done.status == Status::GOOD && done.transferred == wanted => IoOutcome::Done,
         Ok(done) => {

@@ -10,9 +10,9 @@ use crate::common::clock;
 use crate::common::exit::Failure;
 use crate::disk::session::{PathAttention, Session};
 use crate::disk::temporary_key;
+use quorum_protocol::arbitration::internal::choice::{AfterReset, refuses_abort};
 use schemars::JsonSchema;
 use scsi::disk::AccessMethod;
-use scsi::internal::is_rejected_request;
 use scsi::reservation::{Answer, Attention, Key, ReservationType, ResetScope, Verb};
 use serde::{Deserialize, Serialize};
 
@@ -281,6 +281,7 @@ pub(super) struct LocalHost<'a> {
 impl<'a> LocalHost<'a> {
     /// Creates the local side of a disk check and saves the current content of the block at `lba`.
     pub(super) fn new(session: &'a mut Session, lba: u64) -> Result<Self, Failure> {
+        session.repeat_transient_answers();
         let mut attentions = Vec::new();
         let original = blocks::read(session, 0, lba, 1, &mut attentions)
             .map_err(|outcome| outcome.failure(session.name()))?;
@@ -319,31 +320,41 @@ impl<'a> LocalHost<'a> {
         }
     }
 
-    /// Sends one command, after draining the unit attentions that earlier commands raised.
+    /// Sends one command. A LUN reset is repeated as often as an arbiter repeats it.
     fn send(&mut self, path: usize, command: Command) -> Result<(), Status> {
         let invalid = || Status::Failed(format!("{command:?} is not a valid command"));
         let verb = command.verb().ok_or_else(invalid)?;
+        let (mut answer, mut tries) = (self.perform(path, &verb), 1);
+        while matches!(command, Command::LunReset)
+            && AfterReset::of(&answer, tries) == AfterReset::Again
+        {
+            (answer, tries) = (self.perform(path, &verb), tries + 1);
+        }
+        let Some(failure) = Failure::from_answer(&verb, &answer, self.session.name()) else {
+            return Ok(());
+        };
+        let lacks_abort =
+            matches!(verb, Verb::Preempt { abort: true, .. }) && refuses_abort(&answer);
+        Err(if matches!(answer, Answer::Conflict { .. }) {
+            Status::Conflict(failure.message)
+        } else if answer == Answer::Unsupported || lacks_abort {
+            Status::Unsupported(failure.message)
+        } else {
+            Status::Failed(failure.message)
+        })
+    }
+
+    /// Performs an operation, after draining the unit attentions that earlier commands raised.
+    fn perform(&mut self, path: usize, verb: &Verb) -> Answer {
         if !verb.is_read() {
             let drained = self.session.perform(path, &Verb::TestUnitReady);
             self.session
                 .collect_attentions(path, &drained, &mut self.attentions);
         }
-        let exchange = self.session.perform(path, &verb);
+        let exchange = self.session.perform(path, verb);
         self.session
             .collect_attentions(path, &exchange, &mut self.attentions);
-        let Some(failure) = Failure::from_answer(&verb, &exchange.answer, self.session.name())
-        else {
-            return Ok(());
-        };
-        let lacks_abort = matches!(verb, Verb::Preempt { abort: true, .. })
-            && is_rejected_request(&exchange.answer);
-        Err(if matches!(exchange.answer, Answer::Conflict { .. }) {
-            Status::Conflict(failure.message)
-        } else if exchange.answer == Answer::Unsupported || lacks_abort {
-            Status::Unsupported(failure.message)
-        } else {
-            Status::Failed(failure.message)
-        })
+        exchange.answer
     }
 
     fn register_paths(&mut self, new: u64, aptpl: bool) -> Result<(), Status> {

@@ -1,5 +1,5 @@
 //! Measures the latency of reading the disk's state and of this host's timers. Determines which
-//! timing profiles can work with those latencies.
+//! timing profiles can work with those latencies, and with the time of a reservation change.
 
 use crate::common::clock;
 use crate::common::exit::Failure;
@@ -35,6 +35,8 @@ pub(super) struct Latency {
     samples: Vec<Duration>,
     /// This host's worst timer delay during the measurement.
     lateness: Duration,
+    /// The typical time of a reservation change, which only a destructive check measures.
+    pub(super) change: Option<Duration>,
 }
 
 /// Whether a timing profile is valid at the measured latency.
@@ -42,6 +44,8 @@ pub(super) struct Latency {
 pub(super) struct ProfileFit {
     profile: Profile,
     mode: Mode,
+    /// The kind of command that was slowest, as a phrase.
+    slowest: &'static str,
     round_trip: Duration,
     /// The timing inequality with the least slack. `slack_us` gives the amount of slack.
     tightest: &'static str,
@@ -57,6 +61,8 @@ pub(super) struct LatencySummary {
     max_us: u64,
     /// This host's worst timer delay during the measurement.
     timer_lateness_us: u64,
+    /// The median time of a reservation change on the slowest path; null without --destructive.
+    change_us: Option<u64>,
 }
 
 /// Whether a timing profile is valid at the measured latency.
@@ -97,6 +103,7 @@ impl Latency {
         Ok(Self {
             samples,
             lateness: probe.take_worst_delay(),
+            change: None,
         })
     }
 
@@ -110,8 +117,16 @@ impl Latency {
         self.percentile(100)
     }
 
-    /// Rates the worst measured round trip for each profile, and evaluates the profile's timing
-    /// constraints with the measured timer delay.
+    /// Returns the slower of the worst read and the typical change. SCSI-2 stores no change.
+    fn slowest(&self, mode: Mode) -> (&'static str, Duration) {
+        match self.change.filter(|_| mode == Mode::Persistent) {
+            Some(change) if change > self.worst() => ("a reservation change", change),
+            Some(_) | None => ("a command", self.worst()),
+        }
+    }
+
+    /// Rates the slowest command for each profile, and evaluates the profile's timing constraints
+    /// with the measured timer delay.
     pub(super) fn evaluate_profiles(&self, modes: &[Mode]) -> Vec<ProfileFit> {
         let pairs = modes
             .iter()
@@ -122,7 +137,7 @@ impl Latency {
     }
 
     fn evaluate(&self, profile: Profile, mode: Mode) -> Option<ProfileFit> {
-        let (assumed, round_trip) = (profile.times(mode), self.worst());
+        let (assumed, (slowest, round_trip)) = (profile.times(mode), self.slowest(mode));
         let (tightest, slack_us) = if Fit::of(&assumed, round_trip) == Fit::TooSlow {
             let excess = round_trip.saturating_sub(disk_fit::round_trip_limit(&assumed));
             let excess_us = i64::try_from(excess.as_micros()).unwrap_or(i64::MAX);
@@ -141,6 +156,7 @@ impl Latency {
         Some(ProfileFit {
             profile,
             mode,
+            slowest,
             round_trip,
             tightest,
             slack_us,
@@ -155,13 +171,19 @@ impl Latency {
             p99_us: micros(self.percentile(99)),
             max_us: micros(self.worst()),
             timer_lateness_us: micros(self.lateness),
+            change_us: self.change.map(micros),
         }
     }
 
     /// Summarises the latencies in one line.
     pub(super) fn describe(&self) -> String {
+        let change = match self.change {
+            Some(took) => format!("a reservation change takes {}", format_duration(took)),
+            None => "changes were not timed".to_owned(),
+        };
         format!(
-            "median {}, 99% within {}, worst of {}: {}; this host's timers were up to {} late",
+            "median {}, 99% within {}, worst of {}: {}; {change}; this host's timers were up to {} \
+             late",
             format_duration(self.percentile(50)),
             format_duration(self.percentile(99)),
             self.samples.len(),
@@ -196,14 +218,14 @@ impl ProfileFit {
     pub(super) fn describe(&self) -> String {
         let (profile, mode) = (self.profile.name(), self.mode.name());
         let times = self.profile.times(self.mode);
-        let took = format_duration(self.round_trip);
+        let (slowest, took) = (self.slowest, format_duration(self.round_trip));
         if self.fit() == Fit::TooSlow {
             let limit = format_duration(disk_fit::round_trip_limit(&times));
-            format!("{profile} ({mode}): no, a command took {took}, but the limit is {limit}")
+            format!("{profile} ({mode}): no, {slowest} took {took}, but the limit is {limit}")
         } else if self.holds() && self.fit() == Fit::Marginal {
             let expected = times.round_trip.as_millis();
             format!(
-                "{profile} ({mode}): yes, with a warning: a command took {took}, but {expected} ms \
+                "{profile} ({mode}): yes, with a warning: {slowest} took {took}, but {expected} ms \
                  are expected"
             )
         } else if self.holds() {
@@ -238,6 +260,7 @@ mod tests {
         Latency {
             samples: millis.iter().copied().map(Duration::from_millis).collect(),
             lateness: Duration::ZERO,
+            change: None,
         }
     }
 
@@ -265,6 +288,18 @@ mod tests {
         assert_eq!(supported(200), ["classic", "medium"]);
         assert_eq!(supported(400), ["classic"]);
         assert_eq!(supported(2000), [""; 0]);
+    }
+
+    #[test]
+    fn slow_changes_count_only_for_persistent_reservations() {
+        let disk = Latency {
+            change: Some(Duration::from_millis(200)),
+            ..latency(&[1])
+        };
+        let describe = |mode| disk.evaluate(Profile::Default, mode).unwrap().describe();
+        let refusal = "no, a reservation change took 200 ms, but the limit is 77 ms";
+        assert!(describe(Mode::Persistent).ends_with(refusal));
+        assert!(describe(Mode::Spc2).contains(": yes"));
     }
 
     #[test]

@@ -164,6 +164,7 @@ impl Args {
         } else {
             session.start_with_working_path();
         }
+        session.repeat_transient_answers();
         // Ask the disk for its size if the kernel does not provide it.
         super::capacity::fill_in_size(&mut session);
         Ok(session)
@@ -194,6 +195,8 @@ impl Args {
                 context,
             )?;
             check.was_tried = true;
+            check.latency.change = findings.change_time;
+            check.rate_speed();
             check.points.extend(findings.points);
             read_only::allow_for_proven_spc2(&mut check.points);
             check.attentions.extend(findings.attentions);
@@ -239,7 +242,8 @@ impl Args {
         let lba = self.choose_test_block(session)?;
         let one_initiator =
             (second.as_deref()).is_some_and(|second| second::is_one_initiator(session, second));
-        let first = LocalHost::new(session, lba)?;
+        let mut first = LocalHost::new(session, lba)?;
+        let has_keys = check.capabilities.persistent == Support::Yes;
         if content::is_written(&first.original) && !self.scratch {
             return Err(has_content_error(first.session.name(), content::UNKNOWN));
         }
@@ -247,13 +251,16 @@ impl Args {
             let mut local = second
                 .map(|second| LocalHost::new(second, lba))
                 .transpose()?;
+            interrupts.arm();
+            if let Some(host) = &mut local {
+                second::prove_same_disk(&mut first, host, has_keys)?;
+            }
             let second = local.as_mut().map(|host| SecondSide {
                 paths: second::other_nexuses(first.session, host.session),
                 host,
                 machine: None,
                 one_initiator,
             });
-            interrupts.arm();
             return Ok(Trial::new(
                 first,
                 second,
@@ -265,13 +272,14 @@ impl Args {
         };
         let (mut remote, description) =
             Remote::open(destination, self.second.as_deref(), &first, context)?;
+        interrupts.arm();
+        second::prove_same_disk(&mut first, &mut remote, has_keys)?;
         let second = SecondSide {
             paths: (0..description.paths.len()).collect(),
             host: &mut remote,
             machine: Some(description),
             one_initiator,
         };
-        interrupts.arm();
         let findings = Trial::new(
             first,
             Some(second),
@@ -453,6 +461,8 @@ struct Check {
     content: Result<Vec<&'static str>, String>,
     cache: Cache,
     latency: Latency,
+    /// The kinds of reservations that the disk may have, with the preferred one first.
+    modes: &'static [Mode],
     profiles: Vec<ProfileFit>,
     remarks: Vec<String>,
     attentions: Vec<PathAttention>,
@@ -470,7 +480,7 @@ impl Check {
     /// Runs the read-only tests.
     fn run_read_only_tests(session: &mut Session) -> Result<Self, Failure> {
         let (can, mut attentions) = session.capabilities()?;
-        let (verb, modes): (Verb, &[Mode]) = match (can.persistent, can.spc2) {
+        let (verb, modes): (Verb, &'static [Mode]) = match (can.persistent, can.spc2) {
             (Support::No, _) => (Verb::TestUnitReady, &[Mode::Spc2]),
             (Support::Yes | Support::Unknown, Support::Yes) => {
                 (Verb::ReadState, &[Mode::Persistent, Mode::Spc2])
@@ -500,19 +510,9 @@ impl Check {
             let why = format!("it appears to carry {content}");
             points.push(Point::new("not-shared", claim, Answer::Failed).because(why));
         }
-        let fit = latency.evaluate_profiles(modes);
-        let slow = !fit.iter().any(ProfileFit::holds);
-        points.push(
-            Point::new(
-                "fast-enough",
-                "the disk's slowest response is fast enough for at least one profile",
-                if slow { Answer::Failed } else { Answer::Passed },
-            )
-            .because(latency.describe()),
-        );
         let mut remarks = session.disk.remarks.clone();
         remarks.extend(provider::note(&session.disk.identity));
-        Ok(Self {
+        let mut check = Self {
             about: session.disk_info(),
             aptpl: Aptpl::from_capabilities(&can),
             points,
@@ -528,7 +528,8 @@ impl Check {
                 found
             }),
             cache: Cache::read(session),
-            profiles: fit,
+            modes,
+            profiles: Vec::new(),
             latency,
             remarks,
             attentions,
@@ -537,7 +538,25 @@ impl Check {
             types: Vec::new(),
             validation: None,
             audit: None,
-        })
+        };
+        check.rate_speed();
+        Ok(check)
+    }
+
+    /// Decides which profiles fit the times that have been measured so far.
+    fn rate_speed(&mut self) {
+        const NAME: &str = "fast-enough";
+        self.profiles = self.latency.evaluate_profiles(self.modes);
+        let preferred = self.latency.evaluate_profiles(&self.modes[..1]);
+        let slow = !preferred.iter().any(ProfileFit::holds);
+        let point = Point::new(
+            NAME,
+            "the disk's slowest response is fast enough for at least one profile",
+            if slow { Answer::Failed } else { Answer::Passed },
+        )
+        .because(self.latency.describe());
+        self.points.retain(|earlier| earlier.name != NAME);
+        self.points.push(point);
     }
 
     fn is_unfit(&self) -> bool {

@@ -4,6 +4,7 @@
 //! Invariants:
 //! * A write stores exactly the bytes that were read.
 //! * Only test keys ([`keys`]) are used, and none remains afterwards, however the trial ends.
+//! * The reservation type and the barrier are those that an arbiter chooses ([`choice`]).
 //! * A point that this run cannot test is *not proven*, never passed.
 
 use super::host::{Command, Description, Host, LocalHost, Request, Status};
@@ -14,11 +15,14 @@ use crate::common::exit::Failure;
 use crate::common::interrupt::Interrupts;
 use crate::disk::session::{PathAttention, Session};
 use crate::disk::temporary_key;
+use quorum_arbiter::internal::change_time;
+use quorum_protocol::arbitration::internal::choice::{self, Nexuses, TakeMethod};
+use scsi::disk::internal::NewPaths;
 use scsi::internal::admission::{Defect, PathFindings, find_blind_path, test_paths};
-use scsi::internal::fence::Fencing;
 use scsi::reservation::{
     AttentionKind, Capabilities, Key, PersistentState, Registration, ReservationType, Support, Verb,
 };
+use std::time::Duration;
 
 /// The tests of persistent reservations in execution order, as (name, requirement, whether a second
 /// nexus is needed).
@@ -157,6 +161,8 @@ pub(super) struct Findings {
     /// The reservation types under which a write was tried.
     pub(super) types: Vec<ReservationType>,
     pub(super) validation: Option<Validation>,
+    /// The typical time of a reservation change, if one could be timed.
+    pub(super) change_time: Option<Duration>,
 }
 
 /// The state of the destructive tests while they run: the nexuses, the test block and the results.
@@ -204,7 +210,7 @@ impl<'a> Trial<'a> {
 
     /// Runs all tests, cleans up, and verifies that the disk is unchanged.
     pub(super) fn run(mut self) -> Findings {
-        let mut validation = None;
+        let (mut validation, mut change_time) = (None, None);
         if self.capabilities.persistent == Support::Yes {
             validation = self.test_between_machines();
             // If a failure halted the tests, it is already recorded in the results.
@@ -213,6 +219,7 @@ impl<'a> Trial<'a> {
             // If the tests above halted early, they may have left keys that would distort the SPC-2
             // tests.
             let _left: Vec<String> = self.remove_keys();
+            change_time = self.time_changes();
         }
         if self.capabilities.spc2 == Support::Unknown && !self.interrupts.is_interrupted() {
             self.capabilities.spc2 = match self.send_command(Side::First, Command::Spc2Reserve) {
@@ -232,7 +239,17 @@ impl<'a> Trial<'a> {
             attentions: self.attentions,
             types: self.types,
             validation,
+            change_time,
         }
+    }
+
+    fn time_changes(&mut self) -> Option<Duration> {
+        if self.interrupts.is_interrupted() {
+            return None;
+        }
+        let session = &mut *self.first.session;
+        let (working, timeout) = (session.working_paths(), session.timeout());
+        change_time::measure(&mut session.disk.paths[working], timeout)
     }
 
     /// Runs the two-machine tests on every path. These tests run first, because they prove that
@@ -279,7 +296,7 @@ impl<'a> Trial<'a> {
     }
 
     fn uses_abort(&self) -> bool {
-        self.abort && self.capabilities.preempt_and_abort != Support::No
+        choice::tries_abort(&self.capabilities, self.abort)
     }
 
     /// Returns whether APTPL was active before the tests. The last REGISTER restores this setting.
@@ -288,19 +305,19 @@ impl<'a> Trial<'a> {
     }
 
     fn run_persistent_tests(&mut self) -> Result<(), Halt> {
-        use ReservationType::{WriteExclusive, WriteExclusiveRegistrantsOnly};
         use Side::{First, Second};
         let key = temporary_key::unused_key(&self.state()?);
         let aptpl = self.uses_aptpl();
         let mut found = self.test_admission(key)?;
         self.expect_success("register", First, Command::register(None, Some(key), aptpl))?;
-        let registered = self.state()?.has_key(key);
+        let state = self.state()?;
+        let registered = state.has_key(key);
         self.points.extend(key_lists::compare(self.first.session));
         self.record_result("register", registered, "the key was missing on read-back")?;
         self.record_aptpl_active(&found);
-        let reserve = Command::reserve;
-        self.expect_success("reserve", First, reserve(key, WriteExclusive))?;
-        let held = self.key_holds_reservation(key, WriteExclusive)?;
+        let chosen = self.arbiters_type(&state, key);
+        self.expect_success("reserve", First, Command::reserve(key, chosen))?;
+        let held = self.key_holds_reservation(key, chosen)?;
         let timeout = self.first.session.timeout();
         let paths = &mut self.first.session.disk.paths;
         let is_held = |state: &PersistentState| state.is_held_by(key);
@@ -308,7 +325,7 @@ impl<'a> Trial<'a> {
             return self.record_result("reserve", false, &format!("the disk {defect}"));
         }
         self.record_result("reserve", held, "the reservation was missing on read-back")?;
-        self.types.push(WriteExclusive);
+        self.types.push(chosen);
         self.test_write("holder-writes", First, true)?;
         let other = if self.second.is_some() {
             self.test_stranger_refused()?;
@@ -322,27 +339,55 @@ impl<'a> Trial<'a> {
                 registered,
                 "the key was missing on read-back",
             )?;
-            self.test_write("registrant-refused", Second, false)?;
-            let kind = WriteExclusive;
-            self.expect_success("registrants-only", First, Command::release(key, kind))?;
-            let verb = reserve(key, WriteExclusiveRegistrantsOnly);
-            self.expect_success("registrants-only", First, verb)?;
-            self.types.push(WriteExclusiveRegistrantsOnly);
-            self.test_write("registrants-only", Second, true)?;
+            self.test_registrant_writes(key, chosen)?;
             Some(other)
         } else {
             None
         };
-        let kind = self
-            .state()?
-            .reservation
-            .map_or(WriteExclusive, |held| held.kind);
+        let kind = self.state()?.reservation.map_or(chosen, |held| held.kind);
         self.test_reset(key, kind)?;
         if let Some(other) = other {
             let other = self.test_key_removal(key, other, kind)?;
-            self.test_takeovers(key, other, kind)?;
+            self.test_preemption(key, other, kind)?;
+            if self.abort {
+                self.test_takeover(other, chosen)?;
+            }
         }
         self.test_unregister()
+    }
+
+    /// Returns the type that an arbiter on this host would reserve. `state` shows its `key`.
+    fn arbiters_type(&self, state: &PersistentState, key: Key) -> ReservationType {
+        let own = state.registrations.iter().filter(|one| one.key == key);
+        let disk = &self.first.session.disk;
+        let nexuses = Nexuses {
+            paths: disk.paths.len(),
+            registered: own.count(),
+            may_grow: NewPaths::watch(disk).is_some(),
+        };
+        choice::reservation_type(&self.capabilities, nexuses)
+    }
+
+    /// Tests the registered second nexus's write under both types that arbiters use, because
+    /// another host may have another number of paths. `key` holds the disk with the type `held`.
+    fn test_registrant_writes(&mut self, key: Key, mut held: ReservationType) -> Result<(), Halt> {
+        use ReservationType::{WriteExclusive, WriteExclusiveRegistrantsOnly};
+        for (name, kind, allowed) in [
+            ("registrant-refused", WriteExclusive, false),
+            ("registrants-only", WriteExclusiveRegistrantsOnly, true),
+        ] {
+            if kind != held {
+                if !choice::has_type(&self.capabilities, kind) {
+                    continue;
+                }
+                self.expect_success(name, Side::First, Command::release(key, held))?;
+                self.expect_success(name, Side::First, Command::reserve(key, kind))?;
+                self.types.push(kind);
+                held = kind;
+            }
+            self.test_write(name, Side::Second, allowed)?;
+        }
+        Ok(())
     }
 
     /// Tests that PREEMPT removes a registrant's key, which is how an owner removes every
@@ -371,12 +416,11 @@ impl<'a> Trial<'a> {
         Ok(again)
     }
 
-    /// Tests that the second nexus can take the disk with PREEMPT, and that the first can take it
-    /// back with PREEMPT AND ABORT.
-    fn test_takeovers(&mut self, key: Key, other: Key, kind: ReservationType) -> Result<(), Halt> {
+    /// Tests that the second nexus can take the disk with PREEMPT, which locks the first out.
+    fn test_preemption(&mut self, key: Key, other: Key, kind: ReservationType) -> Result<(), Halt> {
         use Side::{First, Second};
-        let preempt = |key, victim, abort| Command::preempt(key, victim, kind, abort);
-        self.expect_success("preempt-takes", Second, preempt(other, key, false))?;
+        let preempt = Command::preempt(other, key, kind, false);
+        self.expect_success("preempt-takes", Second, preempt)?;
         let took = self.key_holds_reservation(other, kind)? && !self.state()?.has_key(key);
         self.record_result(
             "preempt-takes",
@@ -390,42 +434,53 @@ impl<'a> Trial<'a> {
             "old-key-refused",
             refused,
             "REGISTER with the old key was not refused",
-        )?;
-        if !self.abort {
-            return Ok(());
-        }
-        let again = temporary_key::unused_key(&self.state()?);
-        self.expect_success(
-            "abort-takes",
-            First,
-            Command::register(None, Some(again), self.uses_aptpl()),
-        )?;
-        let abort = preempt(again, other, true);
-        match self.uses_abort().then(|| self.send_command(First, abort)) {
-            Some(Status::Done) => {}
-            None | Some(Status::Unsupported(_)) => return self.test_fallback(again, other, kind),
-            Some(Status::Conflict(why) | Status::Failed(why)) => {
-                return self.record_result("abort-takes", false, &why);
-            }
-        }
-        let took = self.key_holds_reservation(again, kind)?;
-        self.record_result(
-            "abort-takes",
-            took,
-            "the first nexus does not hold the reservation",
         )
     }
 
-    /// Tests that a key can be fenced on a disk without PREEMPT AND ABORT.
-    fn test_fallback(&mut self, key: Key, victim: Key, kind: ReservationType) -> Result<(), Halt> {
-        let timeout = self.first.session.timeout();
-        let fencing = Fencing { key, victim, kind };
-        if let Err(why) = fencing.run(&mut self.first.session.disk.paths[..1], timeout) {
-            return self.record_result("abort-takes", false, &why.to_string());
+    /// Tests that the first nexus can take the disk from `victim` as an arbiter would, with a
+    /// barrier against the victim's queued writes.
+    fn test_takeover(&mut self, victim: Key, kind: ReservationType) -> Result<(), Halt> {
+        const NAME: &str = "abort-takes";
+        let key = temporary_key::unused_key(&self.state()?);
+        let register = Command::register(None, Some(key), self.uses_aptpl());
+        self.expect_success(NAME, Side::First, register)?;
+        let preempt = |abort| Command::preempt(key, victim, kind, abort);
+        let aborted = (self.uses_abort()).then(|| self.send_command(Side::First, preempt(true)));
+        let method = match aborted {
+            Some(Status::Done) => TakeMethod::Aborted,
+            None | Some(Status::Unsupported(_)) => {
+                self.expect_success(NAME, Side::First, preempt(false))?;
+                TakeMethod::Preempted
+            }
+            Some(Status::Conflict(why) | Status::Failed(why)) => {
+                return self.record_result(NAME, false, &why);
+            }
+        };
+        let needs_reset = method.barrier_without_reset(&self.capabilities).is_none();
+        if needs_reset {
+            let status = self.send_command(Side::First, Command::LunReset);
+            if status != Status::Done {
+                return self.fail_for_no_barrier(NAME, &status);
+            }
         }
-        let why = "the disk lacks it; qctl uses PREEMPT and a LUN reset instead, which worked";
-        self.add_point("abort-takes", Verdict::NotProven, Some(why.to_owned()));
-        Ok(())
+        let took = self.key_holds_reservation(key, kind)? && !self.state()?.has_key(victim);
+        if took && needs_reset {
+            let why = "the disk lacks it; qctl uses PREEMPT and a LUN reset instead, which worked";
+            self.add_point(NAME, Verdict::NotProven, Some(why.to_owned()));
+            return Ok(());
+        }
+        self.record_result(NAME, took, "the first nexus does not hold the reservation")
+    }
+
+    /// Fails a test on a disk that needs a LUN reset as its barrier. `reset` is the reset's outcome.
+    fn fail_for_no_barrier(&mut self, name: &'static str, reset: &Status) -> Result<(), Halt> {
+        let why = format!(
+            "without PREEMPT AND ABORT or a LUN reset, nothing ends a deposed owner's writes: {}",
+            reset.describe()
+        );
+        self.halted_by = Some(name);
+        self.add_point(name, Verdict::Failed, Some(why));
+        Err(Halt)
     }
 
     fn test_unregister(&mut self) -> Result<(), Halt> {
@@ -442,17 +497,29 @@ impl<'a> Trial<'a> {
         self.record_result("unregister", left.is_empty(), "a key is still registered")
     }
 
+    /// Tests that a LUN reset keeps the reservation. A disk whose reset fails is unfit only if an
+    /// arbiter would have no other barrier.
     fn test_reset(&mut self, key: Key, kind: ReservationType) -> Result<(), Halt> {
-        match self.send_command(Side::First, Command::LunReset) {
-            Status::Done => {
-                let kept = self.key_holds_reservation(key, kind)?;
-                self.record_result("reset-keeps", kept, "the reservation is gone")
-            }
-            Status::Unsupported(_) => Ok(()),
-            Status::Conflict(why) | Status::Failed(why) => {
-                self.record_result("reset-keeps", false, &why)
-            }
+        const NAME: &str = "reset-keeps";
+        let status = self.send_command(Side::First, Command::LunReset);
+        if matches!(status, Status::Unsupported(_)) {
+            return Ok(());
         }
+        // A reset that has failed may still have taken effect.
+        let kept = self.key_holds_reservation(key, kind)?;
+        if status == Status::Done || !kept {
+            return self.record_result(NAME, kept, "the reservation is gone");
+        }
+        let method = TakeMethod::preempting(self.uses_abort());
+        if method.barrier_without_reset(&self.capabilities).is_none() {
+            return self.fail_for_no_barrier(NAME, &status);
+        }
+        let why = format!(
+            "the disk cannot be reset, so a takeover relies on PREEMPT AND ABORT: {}",
+            status.describe()
+        );
+        self.add_point(NAME, Verdict::NotProven, Some(why));
+        Ok(())
     }
 
     fn run_spc2_tests(&mut self) -> Result<(), Halt> {

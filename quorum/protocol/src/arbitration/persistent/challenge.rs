@@ -41,11 +41,10 @@
 //! * For the same reason, a challenger without a majority that has lost contact with the owner
 //!   leaves a parked disk alone until a majority has had time to register again.
 
+use super::super::choice::{TakeMethod, refuses_abort};
 use super::super::guards::Guard;
 use super::super::{CommandId, Input, KeyMarks, KeyParts, ParkedMark};
 use super::leave::AfterLeaving;
-use super::responses::refuses_abort;
-use super::win::TakeMethod;
 use super::{
     Answer, Event, Instant, Key, KeyOwner, NORMALIZED_NOW, Output, Persistent, PersistentState,
     Phase, Refused, Reservation, Stopped, Support, Verb, normalize_instant,

@@ -36,11 +36,11 @@
 //! * Unregistering carries the same APTPL bit as registering.
 //! * "Withdrawn" is reported only after a read that shows nothing of this node.
 
+use super::super::choice::TakeMethod;
 use super::super::guards::Guard;
 use super::super::internal::InternalGuard;
 use super::super::term::Term;
 use super::successor::SuccessorWait;
-use super::win::TakeMethod;
 use super::withdrawal::Announcement;
 use super::{
     Answer, CommandSequence, Event, Instant, Key, PathId, Persistent, PersistentState, Phase,

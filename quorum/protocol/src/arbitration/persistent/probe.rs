@@ -6,10 +6,10 @@
 //!
 //! Invariant: a disk that is refused here has not been changed, except by a canary.
 
+use super::super::choice::{has_type, tries_abort};
 use super::super::guards::Guard;
 use super::{
-    Capabilities, CommandSequence, Event, KeyOwner, Persistent, PersistentState, Phase, Refused,
-    ReservationType, Support, Verb,
+    CommandSequence, Event, KeyOwner, Persistent, PersistentState, Phase, Refused, Support, Verb,
 };
 
 impl Persistent {
@@ -105,12 +105,6 @@ impl Persistent {
     /// Returns whether to use PREEMPT AND ABORT on the previous owner.
     pub(super) fn uses_abort(&self) -> bool {
         let policy = self.dispatch.config.policy;
-        !policy.no_abort
-            && self.capabilities.preempt_and_abort != Support::No
-            && !self.abort_refused
+        tries_abort(&self.capabilities, !policy.no_abort && !self.abort_refused)
     }
-}
-
-pub(super) fn has_type(capabilities: &Capabilities, kind: ReservationType) -> bool {
-    capabilities.types.is_none_or(|types| types.contains(kind))
 }

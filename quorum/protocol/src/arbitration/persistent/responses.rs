@@ -1,22 +1,13 @@
 //! Handles a response from the disk: records its attentions, updates the path's state, and resumes
 //! the waiting phase.
 
+use super::super::choice::SENSE_KEY_NOT_READY;
 use super::leave::AfterLeaving;
 use super::{CommandId, Event, Instant, PathId, Persistent, Phase, Refused, failure_text};
 use scsi::reservation::{
     Answer, Attention, AttentionKind, Capabilities, Exchange, PersistentState, Refusal, Reply,
     Unsent, Verb,
 };
-
-/// The sense key of a target port or disk that is currently unavailable.
-const SENSE_KEY_NOT_READY: u8 = 2;
-
-/// Returns whether this answer to PREEMPT AND ABORT means that the disk lacks the command. A port
-/// that is not ready says nothing about that.
-pub(super) const fn refuses_abort(answer: &Answer) -> bool {
-    matches!(answer, Answer::Unsupported)
-        || matches!(answer, Answer::Refused(Refusal::Sense(why)) if why.key != SENSE_KEY_NOT_READY)
-}
 
 impl Persistent {
     pub(super) fn on_response(&mut self, id: CommandId, sent_at: Instant, exchange: Exchange) {

@@ -32,13 +32,13 @@
 //!   protects the log. This is reported, and the log may be read only after that time. Even then,
 //!   `Held` is emitted only after the win has been checked again.
 
+use super::super::choice::{AfterReset, TakeMethod, refuses_abort};
 use super::super::guards::Guard;
 use super::super::term::{PreviousOwner, Term, is_stale};
 use super::super::{BarrierKind, Succession};
 use super::defence::Owning;
 use super::power_loss::Retake;
 use super::removals::{self, Removals};
-use super::responses::refuses_abort;
 use super::verdict::{Verdict, evaluate, keys_to_preempt};
 use super::{
     Answer, Attentions, Event, Instant, Key, KeyOwner, NORMALIZED_NOW, PathId, Persistent,
@@ -46,8 +46,6 @@ use super::{
 };
 use scsi::reservation::ResetScope;
 
-/// Number of attempts after which the barrier is considered impossible to send.
-const BARRIER_TRIES_MAX: u32 = 3;
 /// Maximum number of attempts to re-enable PTPL_A before the win is abandoned.
 const APTPL_TRIES_MAX: u32 = 3;
 /// Maximum number of state reads before the win is abandoned. Each new registration, conflict or
@@ -56,35 +54,6 @@ const READS_MAX: u32 = 32;
 /// A disk that keeps a supposedly removed key this many times in a row is considered unable to
 /// remove keys.
 const IGNORED_REMOVALS_MAX: u32 = 3;
-
-/// How this node obtained the reservation.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(super) enum TakeMethod {
-    /// PREEMPT AND ABORT of the holder.
-    Aborted,
-    /// PREEMPT of the holder.
-    Preempted,
-    /// RESERVE of a disk without a holder.
-    Reserved,
-    /// The node was already the holder, because it restarted or because the response to its PREEMPT
-    /// or RESERVE was lost.
-    FoundHolding,
-}
-
-impl TakeMethod {
-    /// Classifies a take command.
-    pub(super) const fn of(take: &Verb) -> Self {
-        if let Verb::Preempt { abort, .. } = take {
-            if *abort {
-                Self::Aborted
-            } else {
-                Self::Preempted
-            }
-        } else {
-            Self::Reserved
-        }
-    }
-}
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Win {
@@ -486,20 +455,14 @@ impl Persistent {
 
     /// Falls back to another barrier when a LUN reset cannot be sent.
     fn use_fallback_barrier(&mut self) {
-        let nvme = self.capabilities.host_registration;
         let Phase::Win(win) = &mut self.phase else {
             return;
         };
-        let barrier = match win.method {
-            TakeMethod::Aborted if nvme => BarrierKind::Nvme,
-            TakeMethod::Aborted => BarrierKind::Abort,
-            TakeMethod::Preempted => {
-                self.refuse(Refused::Unsupported(
-                    "LUN RESET, required as a barrier after PREEMPT without abort".into(),
-                ));
-                return;
-            }
-            TakeMethod::Reserved | TakeMethod::FoundHolding => BarrierKind::SettleOnly,
+        let Some(barrier) = win.method.barrier_without_reset(&self.capabilities) else {
+            self.refuse(Refused::Unsupported(
+                "LUN RESET, required as a barrier after PREEMPT without abort".into(),
+            ));
+            return;
         };
         win.barrier = Barrier::Done;
         win.settle_only = barrier == BarrierKind::SettleOnly;
@@ -522,21 +485,15 @@ impl Persistent {
             return;
         };
         win.barrier_tries += 1;
-        let too_often = win.barrier_tries >= BARRIER_TRIES_MAX;
-        match answer {
-            Answer::Done(_) => {
+        match AfterReset::of(answer, win.barrier_tries) {
+            AfterReset::Done => {
                 win.barrier = Barrier::Done;
                 win.settle_only = false;
                 self.dispatch.emit(Event::Barrier(BarrierKind::LunReset));
                 self.read_after_barrier();
             }
-            Answer::Unsupported => self.use_fallback_barrier(),
-            _ if too_often => self.use_fallback_barrier(),
-            Answer::Attention(_)
-            | Answer::Conflict { .. }
-            | Answer::Refused(_)
-            | Answer::OutcomeUnknown(_)
-            | Answer::NotSent(_) => self.retry_later(answer),
+            AfterReset::Again => self.retry_later(answer),
+            AfterReset::FallBack => self.use_fallback_barrier(),
         }
     }
 
