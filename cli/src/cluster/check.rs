@@ -20,8 +20,9 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
 Every node checks the quorum disk, its timers, its clock, its networks, and the
-programs that groups need. The check changes nothing and stops nothing. Exits
-with 0 if all is well, and with 36 if something needs attention (marked !).
+programs that groups need, and rehearses a takeover. The check changes no data
+and stops nothing. Exits with 0 if all is well, and with 36 if something needs
+attention (marked !).
 A warning (marked ~) names a risk, and does not change the exit code.
 
 Examples:

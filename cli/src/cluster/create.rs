@@ -1,6 +1,6 @@
 //! `qctl cluster create`: creates a cluster from one machine and its quorum disk.
 
-use super::disk::wwid_of;
+use super::disk::{no_wwid_error, wwid_of};
 use super::log::{RemainingSpace, approve_new_disk, make_log};
 use super::{disk_set, profile};
 use crate::client::host::Host;
@@ -18,12 +18,14 @@ use qctl_toolkit::common::named::ProfileArg;
 use qctl_toolkit::common::output::{HEALTHY_STYLE, Report};
 use qctl_toolkit::common::words::quoted;
 use qctl_toolkit::disk::admission::Requirements;
+use qctl_toolkit::disk::opening::{open, reject_missing_disk};
 use qctl_toolkit::disk::plan::{Consent, OVERWRITE_HELP};
 use quorum::service::admin::possible_name;
 use quorum::service::founding::{Founding, FoundingError, LocalNode, LogOnDisk};
 use quorum::service::hosted::DiskName;
 use quorum::service::node::{Seat, Status, has_left_cluster};
 use quorum::service::requests::NewDisk;
+use quorum_arbiter::internal::setup::WWID_CURE;
 use quorum_core::arbitration::Mode;
 use quorum_core::level::Level;
 use quorum_service::membership::founding::internal::profile_in_force;
@@ -110,7 +112,7 @@ impl Args {
         }
         let mut names = BTreeMap::new();
         for disk in &self.disks {
-            if let Some(twin) = names.insert(wwid_of(context, disk)?, disk) {
+            if let Some(twin) = names.insert(wwid_of(context, disk, |_| false)?, disk) {
                 let message = format!("{twin} and {disk} are the same disk");
                 return Err(Failure::new(Exit::Unsafe, message, "qctl disk list"));
             }
@@ -197,6 +199,25 @@ impl Args {
         Ok(Exit::Done)
     }
 
+    /// Refuses a disk without a WWID where the log cannot identify it, and warns otherwise.
+    fn check_identity(&self, disk: &str, context: &mut Context) -> Result<(), Failure> {
+        let options = scsi::disk::Options::default();
+        let opened = reject_missing_disk(disk).and_then(|()| open(disk, &context.global, &options));
+        // The admission test reports a disk that does not open.
+        if !opened.is_ok_and(|opened| opened.identity.wwid.is_none()) {
+            return Ok(());
+        }
+        if self.mode == Mode::Spc2 {
+            let why = "under SCSI-2 the other nodes cannot read the log that would identify it";
+            return Err(no_wwid_error(disk, why));
+        }
+        context.output.message(&format!(
+            "warning: {disk} has no WWID, so the nodes identify it by the cluster's log, and it \
+             must stay the only quorum disk. To avoid that, first {WWID_CURE}"
+        ));
+        Ok(())
+    }
+
     /// Tests all disks before any of them is written. Returns `false` after a dry run.
     fn approve_disks(
         &self,
@@ -210,6 +231,7 @@ impl Args {
         };
         let mut approved = true;
         for disk in &self.disks {
+            self.check_identity(disk, context)?;
             let admitted = approve_new_disk(
                 "cluster create",
                 disk,
@@ -219,6 +241,10 @@ impl Args {
                 context,
             )?;
             profile::warn_if_too_fast(self.profile.0, self.mode, disk, context);
+            if admitted.is_some() {
+                let command = "repeat the command with --profile ";
+                profile::check_changes((self.profile.0, self.mode), disk, command, context)?;
+            }
             approved &= admitted.is_some();
             if let Some(disk) = admitted.filter(|disk| disk.lacks_aptpl) {
                 let accepted = found_without_aptpl(founding, disk.wwid);

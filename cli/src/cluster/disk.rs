@@ -17,7 +17,8 @@ use qctl_toolkit::disk::admission::Requirements;
 use quorum::service::founding::LogLabel;
 use quorum::service::node::{Seat, Status};
 use quorum::service::requests::{AcceptNoAptpl, GetCheck, NewDisk, SeeDisk, WantDisk};
-use quorum_service::membership::founding::internal::profile_of;
+use quorum_arbiter::internal::setup::WWID_CURE;
+use quorum_service::membership::founding::internal::{profile_in_force, profile_of};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -127,8 +128,12 @@ impl Move {
             let next = "qctl events   (shows the cause); if the disk has failed: qctl cluster recover --disk";
             return Err(Failure::new(Exit::NotReady, message, next));
         }
-        let wwid = wwid_of(context, &self.disk)?;
         let known = self.terms.host.config("cluster")?;
+        let keys = ["cluster/disk", "cluster/next_disk"];
+        let wwid = wwid_of(context, &self.disk, |name| {
+            keys.iter()
+                .any(|key| known.get(*key).is_some_and(|value| value == name))
+        })?;
         let is = |key: &str| known.get(key).is_some_and(|value| *value == wwid);
         let (is_current, is_next) = (is("cluster/disk"), is("cluster/next_disk"));
         let mut changed = !is_current;
@@ -186,8 +191,13 @@ fn is_hosted(disk: &str) -> bool {
     disk.starts_with("node:") || disk.starts_with("witness:")
 }
 
-/// Returns the disk's world-wide name, which the nodes need to identify it.
-pub(super) fn wwid_of(context: &Context, disk: &str) -> Result<String, Failure> {
+/// Returns the disk's world-wide name, which the nodes need to identify it. Of several names,
+/// prefers one that `is_known`, because the disk may have gained a better one since.
+pub(super) fn wwid_of(
+    context: &Context,
+    disk: &str,
+    is_known: impl Fn(&str) -> bool,
+) -> Result<String, Failure> {
     if is_hosted(disk) {
         let message = format!("{disk} names a hosted disk that is not in the cluster's set");
         let next = "to move from shared disks to hosted ones: qctl cluster disk hosted";
@@ -196,13 +206,23 @@ pub(super) fn wwid_of(context: &Context, disk: &str) -> Result<String, Failure> 
     qctl_toolkit::disk::opening::reject_missing_disk(disk)?;
     let options = scsi::disk::Options::default();
     let found = qctl_toolkit::disk::opening::open(disk, &context.global, &options)?;
-    found.identity.wwid.ok_or_else(|| {
-        Failure::new(
-            Exit::Unsafe,
-            format!("{disk} reports no world-wide name, so other nodes cannot identify it"),
-            "choose a disk that has a world-wide name: qctl disk list",
-        )
-    })
+    let mut names = found.identity.wwid.iter().chain(&found.identity.names);
+    let name = names.clone().find(|name| is_known(name));
+    let name = name.or_else(|| names.next()).cloned();
+    name.ok_or_else(|| no_wwid_error(disk, AMONG_OTHERS))
+}
+
+/// Why a disk without a WWID can neither be part of a set nor follow another disk.
+pub(super) const AMONG_OTHERS: &str =
+    "its log cannot distinguish it from the cluster's other disks";
+
+/// Refuses a disk without a WWID. `why` says why its log cannot identify it.
+pub(super) fn no_wwid_error(disk: &str, why: &str) -> Failure {
+    Failure::new(
+        Exit::Unsafe,
+        format!("{disk} reports no world-wide name (WWID), and {why}. Nothing was changed"),
+        format!("{WWID_CURE}, or choose another disk: qctl disk list"),
+    )
 }
 
 pub(super) fn ensure_visible_to_members(
@@ -269,6 +289,11 @@ pub(super) fn create_empty_logs(
     }
     if consent.dry_run {
         return Ok(());
+    }
+    let in_force = profile_in_force(&host.places().state, &seat).unwrap_or(profile);
+    for NewDisk { name, .. } in disks.iter() {
+        let command = "qctl cluster set profile=";
+        super::profile::check_changes((in_force, mode), name, command, context)?;
     }
     for disk in admitted.into_iter().filter(|disk| disk.lacks_aptpl) {
         let reason = terms.reason.as_deref().unwrap_or("--accept-no-aptpl");

@@ -1,9 +1,12 @@
-//! Checks a new cluster's profile.
+//! Checks that a profile suits a new cluster and its disks.
 
 use qctl_toolkit::common::Context;
-use qctl_toolkit::common::exit::Failure;
+use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::disk::{opening, round_trip};
-use quorum_arbiter::internal::disk_fit::{Fit, describe, fastest_profile, round_trip_limit};
+use quorum_arbiter::internal::change_time;
+use quorum_arbiter::internal::disk_fit::{
+    Fit, describe, describe_change, fastest_profile, round_trip_limit,
+};
 use quorum_core::arbitration::Mode;
 use quorum_core::level::Level;
 use quorum_core::times::internal::Profile;
@@ -18,6 +21,36 @@ pub(super) fn check_level(profile: Profile, level: Level) -> Result<(), Failure>
         ));
     }
     Ok(())
+}
+
+/// Times reservation changes on a disk that has passed the admission test. Refuses it if they would
+/// time out, because no node could then take it. `command` selects the profile that follows it.
+pub(super) fn check_changes(
+    (profile, mode): (Profile, Mode),
+    disk: &str,
+    command: &str,
+    context: &mut Context,
+) -> Result<(), Failure> {
+    if mode != Mode::Persistent {
+        return Ok(());
+    }
+    let (options, times) = (Options::default(), profile.times(mode));
+    let mut opened = opening::open(disk, &context.global, &options)?;
+    let took = change_time::measure(&mut opened.paths, options.bound);
+    let Some(took) = took.filter(|took| Fit::of(&times, *took) == Fit::TooSlow) else {
+        return Ok(());
+    };
+    let text = format!("{disk} {}", describe_change(&times, took));
+    let next = match fastest_profile(took) {
+        Some(slower) => format!("use the profile {0}: {command}{0}", slower.name()),
+        None => "no profile is slow enough, so use a faster disk".to_owned(),
+    };
+    if took < times.command_bound {
+        context.output.message(&format!("warning: {text}; {next}"));
+        return Ok(());
+    }
+    let message = format!("{text}, so no node could take it. Nothing was written");
+    Err(Failure::new(Exit::Unsafe, message, next))
 }
 
 /// Measures a disk, and warns if it needs a slower profile. It never chooses one, because an idle

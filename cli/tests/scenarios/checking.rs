@@ -13,10 +13,11 @@ fn check_reports_missing_programs_and_nodes() {
     // This test must not depend on the current speed of the machine's disk and timers.
     for topic in ["nodes", "disk", "clocks", "versions", "programs"] {
         let mut found = findings_about(&outcome, topic);
-        // The module `exclusion` tests the further finding about the disk.
+        // The modules `exclusion` and `rehearsals` test the further findings about the disk.
         found.retain(|one| {
             let text = one["text"].as_str().unwrap();
-            !text.contains("shuts out") && !text.contains("is not proven")
+            let further = ["shuts out", "proven", "rehearsed", "reservation change"];
+            !further.iter().any(|words| text.contains(words))
         });
         assert_eq!(found.len(), 1, "{:#}", outcome.document);
         assert_eq!(found[0]["good"], true, "{:#}", outcome.document);

@@ -98,6 +98,7 @@ fn report_with_every_fact() -> NodeReport {
             references: [("lan".into(), Reach::Lost(7))].into(),
             gaps: gaps.map(|gap| (gap, NOT_SERVED.into())).collect(),
             is_https_down: true,
+            ..Findings::default()
         },
         ..NodeReport::new(Incarnation(2), 1)
     }

@@ -1,9 +1,12 @@
-//! A TCP proxy on loopback that can fall silent, like a pulled cable, or delay replies.
+//! A TCP proxy on loopback that can fall silent, like a pulled cable, or delay data.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
+
+/// Returns how long to hold back these bytes. The flag says whether the server has sent them.
+pub type Rule = fn(bool, &[u8]) -> Option<Duration>;
 
 /// A path to a server. While it is pulled, it holds back all data.
 #[derive(Clone, Debug)]
@@ -13,6 +16,7 @@ pub struct Cable {
     /// The server for new connections, or `None` while the cable is pulled.
     server: Arc<(Mutex<Option<SocketAddr>>, Condvar)>,
     reply_delay: Arc<Mutex<Duration>>,
+    rule: Arc<Mutex<Option<Rule>>>,
 }
 
 impl Cable {
@@ -26,6 +30,7 @@ impl Cable {
             address: listener.local_addr()?,
             server: Arc::new((Mutex::new(Some(server)), Condvar::new())),
             reply_delay: Arc::default(),
+            rule: Arc::default(),
         };
         let proxy = cable.clone();
         std::thread::spawn(move || {
@@ -53,6 +58,11 @@ impl Cable {
             .reply_delay
             .lock()
             .unwrap_or_else(PoisonError::into_inner) = delay;
+    }
+
+    /// Holds back the data that `rule` selects, and all that follows it in the same direction.
+    pub fn hold_back(&self, rule: Rule) {
+        *self.rule.lock().unwrap_or_else(PoisonError::into_inner) = Some(rule);
     }
 
     fn reply_delay(&self) -> Duration {
@@ -92,6 +102,10 @@ impl Cable {
                     cable.wait_until_plugged();
                     if is_reply {
                         std::thread::sleep(cable.reply_delay());
+                    }
+                    let rule = *cable.rule.lock().unwrap_or_else(PoisonError::into_inner);
+                    if let Some(delay) = rule.and_then(|rule| rule(is_reply, &buffer[..count])) {
+                        std::thread::sleep(delay);
                     }
                     if to.write_all(&buffer[..count]).is_err() {
                         break;

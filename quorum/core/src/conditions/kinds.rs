@@ -117,6 +117,8 @@ kinds! {
             "Every quorum disk is fast enough for the profile."
         CannotContend "cannot-contend" Takeover Degraded
             "Nothing keeps a node from taking the quorum disk."
+        TakeoverFails "takeover-fails" Takeover Degraded
+            "Every rehearsal of a takeover of a quorum disk succeeds."
         OwnerUnstable "owner-unstable" Running Degraded
             "The owner's terms do not keep ending."
         SharedInitiator "shared-initiator" Takeover Degraded

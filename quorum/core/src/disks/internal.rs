@@ -1,6 +1,8 @@
-//! What drivers need for failing writes and damaged logs. These items may change in any release.
+//! What drivers need for failing writes, damaged logs and rehearsals. These items may change in any
+//! release.
 
 pub use super::manager::restoration::{damage_in, restore};
+pub use super::standby::{Doubt, lacks_change_time};
 
 use super::manager::{DiskManager, LogUpdate, Replayed, TermLog};
 use crate::Instant;

@@ -7,6 +7,7 @@
 //! | [`selection`] | which disk a node uses as the quorum disk |
 //! | [`hosted`] | which disks of nodes and witnesses vote |
 //! | [`recovery`] | how a cluster is recovered onto a disk |
+//! | `standby` | what the rehearsals of a takeover mean for the cluster |
 
 pub mod hosted;
 pub mod internal;
@@ -16,3 +17,4 @@ pub mod manager;
 pub mod moving;
 pub mod recovery;
 pub mod selection;
+mod standby;

@@ -192,6 +192,9 @@ fn add_node_facts(node: &mut NodeFacts, report: &NodeReport) {
     node.faults.networks = failed.collect();
     node.faults.gaps.clone_from(&report.findings.gaps);
     node.is_https_down = report.findings.is_https_down;
+    node.failed_rehearsals
+        .clone_from(&report.findings.failed_rehearsals);
+    node.slow_changes.clone_from(&report.findings.slow_changes);
     node.size = report.size.unwrap_or_default();
     node.predates_guests = report.size.is_none();
 }

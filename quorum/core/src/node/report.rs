@@ -64,6 +64,12 @@ pub struct Findings {
     /// begins with [`NOT_SERVED`].
     #[n(3)]
     pub is_https_down: bool,
+    /// The quorum disks whose [`Gap::Disk`] stands for a failed rehearsal, by world-wide name.
+    #[cbor(n(4), default)]
+    pub failed_rehearsals: BTreeSet<String>,
+    /// The quorum disks that the node holds, and on which its reservation changes time out.
+    #[cbor(n(5), default)]
+    pub slow_changes: BTreeSet<String>,
 }
 
 /// A node's state in one network.

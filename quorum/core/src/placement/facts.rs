@@ -53,6 +53,10 @@ pub struct NodeFacts {
     pub closed_gates: BTreeMap<String, String>,
     /// Whether the cause of [`Gap::Certificate`] is that the node cannot listen.
     pub is_https_down: bool,
+    /// The quorum disks whose [`Gap::Disk`] stands for a failed rehearsal.
+    pub failed_rehearsals: BTreeSet<String>,
+    /// The quorum disks that the node holds, and that no other could take in time.
+    pub slow_changes: BTreeSet<String>,
 }
 
 /// What is wrong with a node. The planner takes shortcuts for nodes that have the default value.

@@ -10,7 +10,7 @@ use crate::conditions::{Expiry, Probe, ProbeInstance};
 use crate::kinds::{self, TypeFacts};
 use crate::views::Views;
 use minicbor::{Decode, Encode};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of groups that a node's state names as unchecked. Types stand for any others.
 const NAMED_GROUPS_MAX: usize = 64;
@@ -65,13 +65,21 @@ impl NodeFacts {
     }
 }
 
+/// Returns whether another member holds the disk, and has found its reservation changes too slow
+/// for a takeover by `name`.
+pub(super) fn is_slow_for(nodes: &BTreeMap<String, NodeFacts>, name: &str, wwid: &str) -> bool {
+    let mut all = nodes.iter();
+    all.any(|(holder, node)| node.slow_changes.contains(wwid) && node.member && holder != name)
+}
+
 /// Returns whether this member could take the quorum disks and replicate changes to all other
 /// members.
 pub(crate) fn can_own(views: &Views, seen: &Facts<'_>, name: &str) -> bool {
     let Some(node) = seen.nodes.get(name).filter(|node| node.member) else {
         return false;
     };
-    let reaches_disks = views.cluster.forms_quorum(|wwid| node.reaches_disk(wwid));
+    let can_take = |wwid: &str| node.reaches_disk(wwid) && !is_slow_for(&seen.nodes, name, wwid);
+    let reaches_disks = views.cluster.forms_quorum(can_take);
     let mut gaps = node.faults.gaps.keys();
     let misses_member = gaps.any(|gap| matches!(gap, Gap::Node(one) if seen.is_member(one)));
     views.uses_disk(name) && reaches_disks && !misses_member && !node.faults.is_lagging

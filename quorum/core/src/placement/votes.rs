@@ -6,6 +6,7 @@
 
 use super::agenda::Scope;
 use super::forecast::{groups_at_stake, outcome};
+use super::gaps::is_slow_for;
 use super::split::Split;
 use super::{Clock, Facts, Forecast, GroupForecast, NodeFacts, WhatIf};
 use crate::database::Database;
@@ -45,13 +46,20 @@ pub struct NoQuorum {
     /// One of the surviving nodes. Set if enough disks still work but no surviving node can reach
     /// them.
     pub unreached_by: Option<String>,
+    /// Whether that node does reach the disks, but a rehearsal has failed.
+    is_rehearsed: bool,
 }
 
 impl fmt::Display for NoQuorum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (voters, needed, lost) = (self.voters, self.needed, self.lost.join(" and "));
         if let Some(node) = &self.unreached_by {
-            return write!(f, "no quorum for {node}, which would not reach {lost}");
+            let verb = if self.is_rehearsed {
+                "fail to take over"
+            } else {
+                "not reach"
+            };
+            return write!(f, "no quorum for {node}, which would {verb} {lost}");
         }
         if voters == 1 {
             return write!(
@@ -140,15 +148,25 @@ impl Votes {
                 .filter(|(name, _)| !machines.contains(&name.as_str()));
             let lacks = survivors.map(|(name, node)| {
                 let no_quorum =
-                    self.missing_quorum(|wwid| survives(wwid) && node.reaches_disk(wwid))?;
-                let unreached_by = Some(name.clone());
+                    self.missing_quorum(|wwid| survives(wwid) && self.can_take(name, wwid))?;
+                let reaches =
+                    |wwid: &str| node.reaches_disk(wwid) || node.failed_rehearsals.contains(wwid);
+                let unreached = self.missing_quorum(|wwid| survives(wwid) && reaches(wwid));
                 Some(NoQuorum {
-                    unreached_by,
+                    unreached_by: Some(name.clone()),
+                    is_rehearsed: unreached.is_none(),
                     ..no_quorum
                 })
             });
             lacks.collect::<Option<Vec<_>>>()?.into_iter().next()
         })
+    }
+
+    /// Returns whether no member's report speaks against a takeover of the disk by `name`.
+    fn can_take(&self, name: &str, wwid: &str) -> bool {
+        let reported = self.members.get(name);
+        reported.is_none_or(|node| node.reaches_disk(wwid))
+            && !is_slow_for(&self.members, name, wwid)
     }
 
     /// Returns `Some` if the responding disks selected by `counts` do not form a majority.
@@ -171,6 +189,7 @@ impl Votes {
             needed: self.set.needed(),
             lost,
             unreached_by: None,
+            is_rehearsed: false,
         })
     }
 
@@ -181,14 +200,13 @@ impl Votes {
             Some(node) => split.are_connected(owner, node),
             None => split.reaches(owner, &host.addresses),
         };
-        let reported = self.members.get(&owner.name);
         self.missing_quorum(|wwid| {
             self.hosts.get(wwid).is_none_or(reaches)
                 && self
                     .set
                     .place(wwid)
                     .is_none_or(|disk| split.reaches_shared_disk(owner, &disk.name))
-                && reported.is_none_or(|node| node.reaches_disk(wwid))
+                && self.can_take(&owner.name, wwid)
         })
     }
 }
@@ -264,6 +282,19 @@ mod tests {
         }
         votes.record_members(&seen);
         votes
+    }
+
+    #[test]
+    fn slow_changes_on_a_majority_prevent_only_a_change_of_the_owner() {
+        let mut votes = votes(&[]);
+        let mut losses = |disk: &str| {
+            let owner = votes.members.get_mut("a").expect("a is a member");
+            owner.slow_changes.insert(disk.into());
+            ["a", "b"].map(|node| votes.quorum_loss_without(node).map(|loss| loss.to_string()))
+        };
+        assert_eq!(losses("x"), [None, None]);
+        let text = "no quorum for b, which would fail to take over x and y";
+        assert_eq!(losses("y"), [Some(text.to_owned()), None]);
     }
 
     #[test]

@@ -14,6 +14,7 @@
 //! | `obstacles` | what keeps this node from taking or keeping a disk |
 //! | `reports` | events for the journal |
 //! | `set` | describes a set of disks for `status`, `plan` and `cluster check` |
+//! | `standby` | a member's session with a disk, in which it rehearses a takeover |
 //! | `without_disk` | runs without the disk, on an operator's confirmation |
 //! | `giving_up` | gets every node's agreement before a lost majority is given up |
 
@@ -30,14 +31,16 @@ mod reports;
 mod seat_writer;
 mod set;
 pub(crate) mod slots;
+pub(crate) mod standby;
 mod without_disk;
 
+pub(crate) use driver::recognition::is_wwid;
 pub(crate) use feeder::Feeder;
 pub use finder::DiskNames;
 pub(crate) use finder::Finder;
 pub(crate) use set::{
-    disk_set_document, document_without_owner, plan_for_next_disk_loss, shared_failure_domains,
-    unresponsive_disks, with_damage, wwid_of,
+    disk_set_document, document_without_owner, name_in_set, plan_for_next_disk_loss,
+    shared_failure_domains, unresponsive_disks, with_damage, wwid_of,
 };
 
 use crate::base::schedule::{Part, Topics, Wait};
@@ -148,6 +151,24 @@ impl Disks {
     pub(crate) fn slowest_round(&self) -> Option<Duration> {
         let held = self.slots.values().filter_map(|one| one.ownership.as_ref());
         held.filter_map(Ownership::last_round).max()
+    }
+
+    /// Returns whether this node holds any quorum disk.
+    pub(crate) fn holds_any(&self) -> bool {
+        self.slots.values().any(|one| one.ownership.is_some())
+    }
+
+    /// Returns the timer of reservation changes of each disk that has an arbiter, by its WWID.
+    pub(crate) fn change_timers(&self, cx: &Context) -> Vec<(String, disk::ChangeTimer)> {
+        let cluster = &cx.node.views().cluster;
+        let single = cluster.disk.as_ref().filter(|_| cluster.disks.is_none());
+        let timers = self.slots.values().filter_map(|one| {
+            // The first slot's disk may have no WWID, or a better one than the recorded.
+            let recorded = single.filter(|_| one.name == cx.seat.disk).cloned();
+            let wwid = recorded.or_else(|| one.contender.wwid())?;
+            Some((wwid, one.contender.change_timer()))
+        });
+        timers.collect()
     }
 
     /// Executes the node's disk-related outputs, and returns the first output that is not about a

@@ -144,6 +144,12 @@ pub(crate) fn shared_failure_domains(disks: &[DiskPlace]) -> Vec<String> {
     shared.map(message).collect()
 }
 
+/// Returns the short name of a disk, unless it is the cluster's only one.
+pub(crate) fn name_in_set<'a>(cx: &'a crate::base::Context, wwid: &str) -> Option<&'a str> {
+    let set = cx.node.views().cluster.disks.as_ref()?;
+    Some(set.place(wwid)?.short_name())
+}
+
 #[cfg(test)]
 mod tests {
     use super::shared_failure_domains;

@@ -5,13 +5,15 @@
 //! take gaps into account in `status`, in forecasts, and when choosing the next owner.
 
 use super::certificate::HttpsFault;
+use super::disk_health::DiskHealth;
+use super::standby::StandbyProbes;
 use crate::base::Context;
 use crate::base::conditions::reported::standby::Readiness;
-use crate::base::evidence::{ProbeThread, Probes};
+use crate::base::evidence::Probes;
 use crate::base::node_faults::{NodeFault, Reporter};
 use crate::base::schedule::{Part, Scheduled, Topics, Wait};
 use crate::disks::Disks;
-use crate::disks::hosting::{Hosting, votes};
+use crate::disks::hosting::Hosting;
 use crate::groups::strays::Strays;
 use crate::membership::links::Links;
 use crate::membership::references::ReferenceProber;
@@ -22,11 +24,9 @@ use crate::probes::state_directory::Watcher;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
-use quorum_core::internal::Probe;
 use quorum_core::membership::Role;
 use quorum_core::node::internal::Findings;
 use quorum_core::placement::Gap;
-use quorum_core::views::DiskPlace;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -39,24 +39,13 @@ const DOUBTS_MAX: usize = 256;
 
 /// How long a failure must last before it is reported. This is longer than the owner needs to
 /// record a lost node.
-const REPORT_FAILURE_AFTER: Duration = Duration::from_secs(4);
-
-/// Approximate interval between probes of a shared disk, counted across all members so that the
-/// load does not grow with the cluster.
-const PROBE_PAUSE_PER_NODE: Duration = Duration::from_secs(2);
-const PROBE_PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(500);
-
-/// A new member, or the member of a new owner, first probes after this time plus a part of the
-/// spread. Until then, `status` cannot know that it lacks a disk.
-const FIRST_PROBE_AFTER: Duration = Duration::from_secs(6);
-const FIRST_PROBE_SPREAD: Duration = Duration::from_secs(16);
+pub(super) const REPORT_FAILURE_AFTER: Duration = Duration::from_secs(4);
 
 #[derive(Default)]
 pub(crate) struct ReachabilityGaps {
     /// The unreachable members, each with the time at which it became unreachable.
     unreached: BTreeMap<NodeNumber, Instant>,
-    /// The probes of the shared disks, by world-wide name.
-    probes: BTreeMap<String, DiskProbe>,
+    standby: StandbyProbes,
     findings: Findings,
     state_directory: Watcher,
     mounts: MountCheck,
@@ -101,61 +90,10 @@ impl ReachabilityGaps {
     }
 }
 
-/// Checks that one shared disk responds. The query neither needs nor affects a reservation.
-struct DiskProbe {
-    /// When the next probe is due, or when the running one started.
-    probe_at: Instant,
-    thread: ProbeThread<Result<String, String>>,
-    /// When the current run of failed probes began, and its first error.
-    failure: Option<(Instant, String)>,
-}
-
-impl DiskProbe {
-    fn advance(
-        &mut self,
-        cx: &Context,
-        disks: &Disks,
-        place: &DiskPlace,
-        pause: Duration,
-        wait: &mut Wait<'_>,
-    ) {
-        let at = now();
-        if let Some(result) = self.thread.take_result() {
-            if let Ok(name) = &result {
-                disks.on_disk_seen(cx, name, &place.wwid);
-            }
-            let first = result.err().map(|why| (self.probe_at, why));
-            self.failure = first.map(|first| self.failure.take().unwrap_or(first));
-            self.probe_at = at
-                + self
-                    .failure
-                    .as_ref()
-                    .map_or(pause, |_| PROBE_PAUSE_AFTER_FAILURE);
-        }
-        if !self.thread.is_running() && wait.has_roughly_passed(self.probe_at) {
-            let (finder, probed) = (disks.finder(cx), place.clone());
-            let check = move || finder.probe(&probed);
-            self.thread.begin(
-                &cx.probes,
-                wait,
-                Probe::QuorumDisk,
-                Some(&place.wwid),
-                check,
-            );
-            self.probe_at = at;
-            wait.until((!self.thread.is_running()).then(|| at + PROBE_PAUSE_AFTER_FAILURE));
-        }
-    }
-
-    fn lasting_failure(&self, wait: &mut Wait<'_>) -> Option<String> {
-        let (since, why) = self.failure.clone()?;
-        wait.has_passed(since + REPORT_FAILURE_AFTER).then_some(why)
-    }
-}
-
 /// The parts from which the gaps are collected.
 pub(crate) struct GapSources<'a> {
     pub(crate) disks: &'a Disks,
+    pub(crate) disk_health: &'a DiskHealth,
     pub(crate) hosting: &'a Hosting,
     pub(crate) fence_agents: &'a FenceAgents,
     pub(crate) strays: &'a Strays,
@@ -190,16 +128,19 @@ impl Part for ReachabilityGaps {
                     .hosting
                     .unreached_hosted_disks(cx, REPORT_FAILURE_AFTER),
             );
-            if cx.node.views().uses_disk(&cx.seat.own_name) {
-                found.extend(self.unreached_shared_disks(cx, sources.disks, wait));
-            }
         } else {
             self.unreached.clear();
-            self.probes.clear();
         }
-        if found != self.findings.gaps {
-            self.findings.gaps = found;
-            self.findings.is_https_down = is_https_down;
+        let mut findings = Findings {
+            references: self.findings.references.clone(),
+            gaps: found,
+            is_https_down,
+            ..Findings::default()
+        };
+        self.standby.poll(cx, sources.disks, wait, &mut findings);
+        sources.disk_health.add_findings(&mut findings);
+        if findings != self.findings {
+            self.findings = findings;
             links.has_unreported_change = true;
         }
     }
@@ -230,31 +171,6 @@ impl ReachabilityGaps {
                 let why = format!("check that UDP port {port} is open between them");
                 gaps.push((Gap::Node(node.name.clone()), why));
             }
-        }
-        gaps
-    }
-
-    fn unreached_shared_disks(
-        &mut self,
-        cx: &Context,
-        disks: &Disks,
-        wait: &mut Wait<'_>,
-    ) -> Vec<(Gap, String)> {
-        let nodes = u32::try_from(cx.node.views().nodes.len()).unwrap_or(u32::MAX);
-        let pause = PROBE_PAUSE_PER_NODE * nodes;
-        let first_pause = FIRST_PROBE_AFTER + FIRST_PROBE_SPREAD * u32::from(cx.me.0) / 256;
-        let mut before = std::mem::take(&mut self.probes);
-        let mut gaps = Vec::new();
-        for place in votes::shared_disks(cx) {
-            let mut probe = before.remove(&place.wwid).unwrap_or_else(|| DiskProbe {
-                probe_at: now() + pause.min(first_pause),
-                thread: ProbeThread::default(),
-                failure: None,
-            });
-            probe.advance(cx, disks, &place, pause, wait);
-            let gap = || Gap::Disk(place.wwid.clone());
-            gaps.extend(probe.lasting_failure(wait).map(|why| (gap(), why)));
-            self.probes.insert(place.wwid, probe);
         }
         gaps
     }

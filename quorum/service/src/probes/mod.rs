@@ -10,5 +10,6 @@ pub(crate) mod link_health;
 pub(crate) mod missing_mounts;
 pub(crate) mod old_writes;
 pub(crate) mod overdue;
+mod standby;
 pub(crate) mod state_directory;
 pub(crate) mod validity;

@@ -94,6 +94,7 @@ impl Service {
         timers.run(at, cx, &mut self.fault_publisher, ());
         let for_gaps = GapSources {
             disks: &self.disks,
+            disk_health: &self.disk_health,
             hosting: &self.hosting,
             fence_agents: &self.fence_agents,
             strays: &self.resources.strays,

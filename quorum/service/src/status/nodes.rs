@@ -107,6 +107,7 @@ pub(super) fn lagging(node: &Node, now: Now) -> impl Iterator<Item = Condition> 
 }
 
 /// Returns a condition for each working quorum disk or member that some member cannot reach.
+/// A failed rehearsal has a condition of its own.
 pub(super) fn missing_connections(
     views: &Views,
     seen: &Facts<'_>,
@@ -118,6 +119,7 @@ pub(super) fn missing_connections(
         for (gap, why) in node.faults.gaps.clone() {
             if let Gap::Disk(wwid) = &gap
                 && views.uses_disk(name)
+                && !node.failed_rehearsals.contains(wwid)
                 && let Some(disk) = votes.name_if_responding(wwid)
             {
                 let disk = disk.to_owned();

@@ -2,21 +2,23 @@
 //! ownership.
 
 use super::aptpl_consent::AptplConsent;
+use super::recognition::DiskRecord;
 use super::{DiskUpdate, Seat};
 use qlog::{Cluster, Format, Storage};
-use quorum_arbiter::arbiter::internal::allow_opening;
+use quorum_arbiter::arbiter::internal::{allow_opening, change_evidence, time_change};
 use quorum_arbiter::arbiter::{
     Arbiter, ArbiterEvent, ContendOptions, Notice, Ownership, QuorumLog, Scheduling, Settings,
     StartError,
 };
 use quorum_arbiter::host::now;
 use quorum_arbiter::internal::setup::{
-    ExpectedDisk, Guards, LocalUse, OPEN_TIMEOUT, SessionLocks, SharedContent, unique_name,
+    ExpectedDisk, Guards, LocalUse, OPEN_TIMEOUT, SessionLocks, SharedContent, name_in_files,
 };
 use quorum_arbiter::internal::threads::{self, ReservedThread};
 use quorum_arbiter::log::ExpectedCluster;
 use quorum_arbiter::lun::internal::{on_disk, unwritable_paths};
 use quorum_arbiter::lun::{Lun, LunReader};
+use quorum_core::arbitration::internal::rehearsal::ChangeEvidence;
 use quorum_core::arbitration::{ClusterTag, Config, KeyMarks, Mode};
 use quorum_core::database::Database;
 use quorum_core::disks::internal::damage_in;
@@ -26,12 +28,12 @@ use quorum_core::disks::manager::{
 use quorum_core::internal::outputs::ContentionStep;
 use quorum_core::times::Times;
 use quorum_net::hosted::{DiskName, ReadPurpose, open_log};
-use scsi::disk::internal::{open_promptly, preview_arbiter};
-use scsi::disk::{Disk, Options, Purpose};
+use scsi::disk::internal::{has_name, open_promptly, preview_arbiter};
+use scsi::disk::{Disk, Identity, Options, Purpose};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 enum ContenderOrder {
@@ -40,6 +42,8 @@ enum ContenderOrder {
     AcceptNoAptpl(Vec<String>),
     /// The WWID of a disk that was started without one.
     Expect(String),
+    /// What identifies the disk while no WWID is expected.
+    Recognise(DiskRecord),
     /// Reads the log. Carries the node's replica of the database.
     ReadLog(Box<Database>),
     /// The result of reading the log.
@@ -74,6 +78,27 @@ pub struct Contender {
 
 type CurrentTerm = Arc<Mutex<Option<Term>>>;
 
+/// Gives any thread access to the time of a contender's reservation changes.
+pub(crate) struct ChangeTimer(Weak<Mutex<Option<Term>>>);
+
+impl ChangeTimer {
+    /// Returns what the current arbiter has measured.
+    pub(crate) fn evidence(&self) -> Option<ChangeEvidence> {
+        self.with_arbiter(change_evidence)
+    }
+
+    /// Has the current arbiter time a change after its next reservation check.
+    pub(crate) fn request(&self) {
+        self.with_arbiter(time_change);
+    }
+
+    fn with_arbiter<T>(&self, act: impl FnOnce(&Arbiter) -> T) -> Option<T> {
+        let current_term = self.0.upgrade()?;
+        let term = lock(&current_term);
+        term.as_ref().map(|term| act(&term.arbiter))
+    }
+}
+
 impl std::fmt::Debug for Term {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "over {:?}", self.lun)
@@ -89,6 +114,7 @@ impl std::fmt::Debug for ContenderOrder {
             Self::LogRead(_) => "looked",
             Self::Notice(_) => "notice",
             Self::Expect(_) => "expect",
+            Self::Recognise(_) => "recognise",
             Self::ArbiterExited => "over",
         })
     }
@@ -138,6 +164,7 @@ impl Contender {
             seat,
             founding,
             wwid,
+            record: None,
             report,
             contention: Contention::default(),
             current_term: Arc::clone(&current_term),
@@ -216,12 +243,21 @@ impl Contender {
         self.send(ContenderOrder::Expect(wwid.to_owned()));
     }
 
+    /// Makes later terms reject a disk that has neither the recorded name nor the cluster's log.
+    pub(crate) fn recognise_by(&self, record: DiskRecord) {
+        self.send(ContenderOrder::Recognise(record));
+    }
+
     /// Returns the held disk's paths that have worked for `time` without being registered.
     pub(crate) fn unwritable_paths(&self, time: Duration) -> Vec<String> {
         let term = lock(&self.current_term);
         term.iter()
             .flat_map(|term| unwritable_paths(&term.lun, time))
             .collect()
+    }
+
+    pub(crate) fn change_timer(&self) -> ChangeTimer {
+        ChangeTimer(Arc::downgrade(&self.current_term))
     }
 
     pub(crate) fn send_arbiter_order(&self, order: ArbiterOrder) {
@@ -295,6 +331,7 @@ struct Worker {
     /// The times with which the cluster was created.
     founding: Times,
     wwid: Option<String>,
+    record: Option<DiskRecord>,
     report: ReportCallback,
     contention: Contention,
     current_term: CurrentTerm,
@@ -327,6 +364,7 @@ impl Worker {
             ContenderOrder::Arbiter(order) => self.contention.handle_order(order),
             ContenderOrder::AcceptNoAptpl(wwids) => self.aptpl_consent.add(&wwids),
             ContenderOrder::Expect(wwid) => self.wwid = self.wwid.take().or(Some(wwid)),
+            ContenderOrder::Recognise(record) => self.record = Some(record),
             ContenderOrder::ReadLog(replica) => self.spawn_log_read(*replica),
             ContenderOrder::LogRead(found) => {
                 self.is_reading_log = false;
@@ -471,12 +509,21 @@ impl Worker {
             |purpose| open_disk(&seat, purpose, OPEN_TIMEOUT).map(|disk| Disk { name, ..disk });
         let checked = guards.open(sessions, transport, |why| why.to_string())?;
         let (mut ready, _no_warnings) = checked.drain().map_err(|why| why.to_string())?;
+        ready.rehearse_changes();
         let disk = ready.disk();
         let lun = log_region(&self.seat, disk, self.seat.times.command_bound)?;
         let mut settings = self.settings(disk);
         let read_log = || read_log_state(&self.seat, &lun, &Database::new());
-        settings.config.policy.accept_no_aptpl = self.aptpl_consent.covers(disk, read_log);
-        let wwid = disk.identity.wwid.clone();
+        let recorded = self.record.as_ref().and_then(|record| record.name.as_ref());
+        let recorded = self.wwid.as_ref().or(recorded);
+        let known = recorded.filter(|name| has_name(&disk.identity, name));
+        if let (Some(record), None) = (&self.record, known) {
+            let read_position = || Some(read_log()?.database.position());
+            record.check(&self.seat, disk, &lun, read_position)?;
+        }
+        let unnamed = recorded.filter(|name| !super::recognition::is_wwid(name));
+        settings.config.policy.accept_no_aptpl = self.aptpl_consent.covers(disk, unnamed, read_log);
+        let wwid = known.or(disk.identity.wwid.as_ref()).cloned();
         let address = disk
             .identity
             .address
@@ -513,7 +560,7 @@ impl Worker {
         config.policy.wait = true;
         Settings {
             config,
-            wwid: unique_name(disk),
+            wwid: name_in_files(disk, &seat.runtime_dir),
             nexuses: Vec::new(),
             state_dir: seat.state_dir.clone(),
             runtime_dir: seat.runtime_dir.clone(),
@@ -549,7 +596,11 @@ pub(super) fn open(
     Ok((disk, lun))
 }
 
-fn log_region(seat: &Seat, disk: &mut Disk, command_bound: Duration) -> Result<Lun, String> {
+pub(super) fn log_region(
+    seat: &Seat,
+    disk: &mut Disk,
+    command_bound: Duration,
+) -> Result<Lun, String> {
     let hosted = DiskName::parse(&seat.disk).map(|_| seat.times.self_stop);
     let whole = on_disk(disk, command_bound, hosted).map_err(|why| why.to_string())?;
     match &seat.log_bytes {
@@ -592,16 +643,16 @@ pub(crate) fn open_disk(seat: &Seat, purpose: Purpose, bound: Duration) -> Resul
     disk.map_err(|why| why.to_string())
 }
 
-/// Returns the disk's world-wide name. Unlike [`check_disk_responds`], it does not access the
-/// disk's blocks.
-pub(crate) fn read_wwid(seat: &Seat, bound: Duration) -> Result<Option<String>, String> {
-    Ok(open_disk(seat, Purpose::Verb, bound)?.identity.wwid)
+/// Returns the disk's identity. Unlike [`check_disk_responds`], it does not access the disk's
+/// blocks.
+pub(crate) fn read_identity(seat: &Seat, bound: Duration) -> Result<Identity, String> {
+    Ok(open_disk(seat, Purpose::Verb, bound)?.identity)
 }
 
-/// Checks that the disk responds, and returns its world-wide name.
-pub(crate) fn check_disk_responds(seat: &Seat, bound: Duration) -> Result<Option<String>, String> {
+/// Checks that the disk responds, and returns its identity.
+pub(crate) fn check_disk_responds(seat: &Seat, bound: Duration) -> Result<Identity, String> {
     let (disk, _) = open(seat, bound, seat.times.command_bound)?;
-    Ok(disk.identity.wwid)
+    Ok(disk.identity)
 }
 
 /// Creates an empty log for this cluster on the disk. No other node uses the disk, so each command

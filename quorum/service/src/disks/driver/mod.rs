@@ -15,11 +15,13 @@
 
 mod aptpl_consent;
 mod contender;
+pub(crate) mod recognition;
 mod rehearsal;
 mod writer;
 
+pub(crate) use contender::ChangeTimer;
 pub use contender::Contender;
-pub(crate) use contender::{check_disk_responds, create_log, open_disk, read_wwid};
+pub(crate) use contender::{check_disk_responds, create_log, open_disk, read_identity};
 pub use quorum_core::disks::manager::{Ended, InitialState};
 pub(crate) use rehearsal::measure_disk_times;
 pub use writer::{Claim, Writer};

@@ -3,7 +3,9 @@
 
 use crate::base::Context;
 use crate::disks::hosting::Hosting;
+use crate::disks::is_wwid;
 use quorum_arbiter::host::now;
+use quorum_core::arbitration::Mode;
 use quorum_core::membership::Role;
 use quorum_core::node::internal::Reporting;
 use quorum_core::placement::{Gap, NoQuorum, Votes};
@@ -105,9 +107,21 @@ pub(crate) fn shared_disks(cx: &Context) -> Vec<DiskPlace> {
     let shared = set
         .voters()
         .filter(|one| DiskName::parse(&one.name).is_none());
-    // A disk without a world-wide name cannot be recognised.
-    let named = shared.filter(|one| one.wwid.contains('.'));
-    named.cloned().collect()
+    // A disk without a world-wide name is recognised by its log, which SCSI-2 hides from members.
+    let is_readable = cx.seat.mode() == Some(Mode::Persistent);
+    let known = shared.filter(|one| is_wwid(&one.wwid) || is_readable);
+    known.cloned().collect()
+}
+
+/// Returns the voting disks whose takeover a member rehearses. A hosted disk that does not respond
+/// to the owner has a condition already.
+pub(crate) fn rehearsed_disks(cx: &Context) -> Vec<DiskPlace> {
+    let (set, mut disks) = (shared_set(cx).unwrap_or_default(), shared_disks(cx));
+    let hosted = set
+        .voters()
+        .filter(|one| DiskName::parse(&one.name).is_some() && set.responds(&one.wwid));
+    disks.extend(hosted.cloned());
+    disks
 }
 
 /// Returns the quorum disks that no machine of the cluster hosts, spares included.

@@ -1,6 +1,7 @@
 //! Finds this node's faults in using the quorum disks: lost paths, an unwritable or damaged log,
-//! a disk that is too slow, and a reservation that does not exclude it.
+//! a disk or reservation changes that are too slow, and a reservation that does not exclude it.
 
+mod changes;
 mod exclusion;
 mod known_paths;
 mod monitor;
@@ -17,6 +18,7 @@ use crate::base::node_faults::{NodeFault, Reporter};
 use crate::base::schedule::{Part, Topics, Wait};
 use crate::disks::Disks;
 use crate::disks::hosting::votes::all_shared_disks;
+use changes::ChangeTimes;
 use monitor::PathMonitor;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
@@ -24,6 +26,7 @@ use quorum_core::arbitration::Mode;
 use quorum_core::disks::internal::{log_faults, write_failure};
 use quorum_core::internal::Probe;
 use quorum_core::membership::Role;
+use quorum_core::node::internal::Findings;
 use scsi::disk::internal::Attentions;
 use speed::SpeedProbes;
 use std::collections::BTreeMap;
@@ -45,6 +48,7 @@ pub(crate) struct DiskHealth {
     /// The monitors of the shared disks, by world-wide name.
     monitors: BTreeMap<String, PathMonitor>,
     speed: SpeedProbes,
+    changes: ChangeTimes,
 }
 
 impl Part for DiskHealth {
@@ -66,7 +70,9 @@ impl Part for DiskHealth {
             .chain(self.path_faults(cx, disks, wait));
         let faults = faults.chain(unregistered_paths(disks));
         let damage = damage.into_iter().map(NodeFault::LogDamage);
-        let slow = slow.into_iter().map(NodeFault::SlowDisk);
+        let changes = self.changes.poll(cx, disks).into_iter();
+        let changes = changes.filter(|_| !is_too_slow).map(NodeFault::Takeover);
+        let slow = slow.into_iter().map(NodeFault::SlowDisk).chain(changes);
         cx.node_faults.set(
             Reporter::QuorumDisks,
             damage.chain(slow).chain(faults.map(NodeFault::QuorumDisk)),
@@ -78,6 +84,11 @@ impl DiskHealth {
     /// Returns how fast a majority of the voting disks responds to this node.
     pub(crate) fn speed(&self, cx: &Context) -> DiskSpeed {
         self.speed.of_majority(cx)
+    }
+
+    /// Adds the disks whose reservation changes are too slow for a takeover.
+    pub(crate) fn add_findings(&self, findings: &mut Findings) {
+        self.changes.add_findings(findings);
     }
 
     fn path_faults(&mut self, cx: &Context, disks: &Disks, wait: &mut Wait<'_>) -> Vec<Fault> {

@@ -16,7 +16,9 @@ impl Comparison<'_> {
         for condition in conditions {
             let name = condition.subject.name();
             if let Details::Reported(fault) = &condition.details {
-                if condition.kind == Kind::DiskSlow && self.has_found_slow_disk(name) {
+                if condition.kind == Kind::DiskSlow && self.has_found_slow_disk(name)
+                    || self.has_rehearsed(name, fault)
+                {
                     continue;
                 }
                 let wording = fault.wording();

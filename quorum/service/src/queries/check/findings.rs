@@ -95,7 +95,8 @@ impl Comparison<'_> {
         });
         let latencies = self.self_checks().map(|(node, one)| (node, one.latencies));
         let is_slow = self.disks_rated(Fit::Marginal).next().is_some();
-        let wants_slower = is_slow || !self.timing_issues().is_empty();
+        let wants_slower =
+            is_slow || !self.timing_issues().is_empty() || self.has_rehearsal_objection();
         let fast = fast_profile_finding(self.times, wants_slower, latencies);
         let findings = parts.flatten().chain(fast).chain(self.takeover_findings());
         let certificates = self
@@ -107,6 +108,7 @@ impl Comparison<'_> {
         });
         findings
             .chain(self.exclusion_findings())
+            .chain(self.rehearsal_findings())
             .chain(certificates)
             .chain(https_failures)
             .chain(self.warnings())

@@ -8,6 +8,7 @@
 mod conditions;
 mod exclusion;
 mod findings;
+mod rehearsal;
 mod self_check;
 mod takeover;
 mod unfenced;
@@ -98,10 +99,11 @@ impl SelfCheck {
         let alerts = alerts.problem_finder();
         let state = cx.places.state.clone();
         let must_refuse = exclusion::disks_to_probe(cx);
+        let rehearsals = rehearsal::start(cx, disks);
         let look = move || {
             let treatments = exclusion::start(must_refuse, &task.disks.1);
             let mut look = task.run();
-            look.exclusion = treatments();
+            (look.exclusion, look.rehearsals) = (treatments(), rehearsals());
             look.state_fault = state_directory::fault(&state);
             (look.alerts, look.networks) = (alerts(), warnings::own_networks());
             // If the service has exited, the result is not needed.

@@ -3,6 +3,7 @@
 use super::takeover;
 use super::takeover::Timing;
 use crate::disks::Finder;
+use crate::disks::is_wwid;
 use crate::probes::certificate::CertificateDates;
 use qlog::Storage;
 use quorum_arbiter::internal::{memory, threads};
@@ -13,6 +14,7 @@ use quorum_core::views::{DiskPlace, Views};
 use quorum_net::hosted::DiskName;
 use quorum_net::seat::Seat;
 use scsi::disk::Options;
+use scsi::disk::internal::has_name;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -66,6 +68,8 @@ pub(crate) struct Look {
     pub(super) unseen: BTreeMap<String, String>,
     /// How each voting disk has treated the node, if that is a member.
     pub(super) exclusion: BTreeMap<String, super::exclusion::Treatment>,
+    /// What the node has rehearsed of the takeover of each voting disk.
+    pub(super) rehearsals: Vec<super::rehearsal::Rehearsed>,
     /// The takeover timing of each voting disk.
     pub(super) takeover: BTreeMap<String, Timing>,
     /// The addresses of members from which the node receives no heartbeats.
@@ -133,7 +137,14 @@ impl Task {
             }
         }
         match read_disk(&self.seat) {
-            Ok((wwid, took)) => (result.wwid, result.disk_us) = (wwid, micros(took)),
+            Ok((identity, took)) => {
+                let recorded = views.cluster.disk.clone();
+                let recorded = recorded.filter(|name| has_name(&identity, name) || !is_wwid(name));
+                (result.wwid, result.disk_us) = (recorded.or(identity.wwid), micros(took));
+                if set.is_none() && disks.iter().any(|place| !is_wwid(&place.wwid)) {
+                    result.disk_trouble = result.unseen.values().next().cloned();
+                }
+            }
             Err(why) => result.disk_trouble = Some(why),
         }
         // Under SCSI-2 the owner's reservation keeps all other nodes from reading.
@@ -148,8 +159,8 @@ pub(super) fn micros(span: Duration) -> u64 {
     u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Returns the disk's world-wide name and its median response time.
-fn read_disk(seat: &Seat) -> Result<(Option<String>, Duration), String> {
+/// Returns the disk's identity and its median response time.
+fn read_disk(seat: &Seat) -> Result<(scsi::disk::Identity, Duration), String> {
     let options = Options {
         bound: DISK_TIMEOUT,
         initiator: seat.initiator.as_deref(),
@@ -166,7 +177,7 @@ fn read_disk(seat: &Seat) -> Result<(Option<String>, Duration), String> {
     let mut disk = disk.map_err(|why| why.to_string())?;
     if seat.mode() == Some(Mode::Spc2) {
         // The owner's reservation keeps all other nodes from reading.
-        return Ok((disk.identity.wwid.clone(), Duration::ZERO));
+        return Ok((disk.identity, Duration::ZERO));
     }
     let reader = Lun::on_disk(&mut disk, DISK_TIMEOUT).map_err(|why| why.to_string())?;
     let reader = reader.reader();
@@ -180,7 +191,7 @@ fn read_disk(seat: &Seat) -> Result<(Option<String>, Duration), String> {
         samples.push(began.elapsed());
     }
     samples.sort();
-    Ok((disk.identity.wwid.clone(), samples[samples.len() / 2]))
+    Ok((disk.identity, samples[samples.len() / 2]))
 }
 
 fn measure_timer_lateness() -> Duration {

@@ -13,6 +13,7 @@ mod resource_type;
 pub(crate) mod slow_disk;
 pub(crate) mod standby;
 pub(crate) mod stray;
+pub(crate) mod takeover;
 pub(crate) mod teardown;
 
 use crate::base::event_text::new_event;
@@ -30,6 +31,7 @@ pub(crate) enum Reporter {
     Twins,
     Initiators,
     Rehearsals,
+    Takeovers,
     Strays,
     Delegations,
     FollowedFiles,
@@ -48,6 +50,7 @@ pub(crate) enum NodeFault {
     Contention(contention::Fault),
     LogDamage(log_damage::Fault),
     SlowDisk(slow_disk::Fault),
+    Takeover(takeover::Fault),
     FollowedFiles(followed::Fault),
     Standby(standby::Fault),
     DataPath(data_path::Fault),
@@ -70,6 +73,7 @@ impl NodeFault {
             Self::QuorumDisk(_) => Kind::QuorumDiskPath,
             Self::LogDamage(_) => Kind::LogDamaged,
             Self::SlowDisk(_) => Kind::DiskSlow,
+            Self::Takeover(_) => Kind::TakeoverFails,
             Self::FollowedFiles(_) => Kind::FollowedFiles,
             Self::Contention(fault) => fault.kind(),
             Self::Standby(_) => Kind::StandbyNotReady,
@@ -90,6 +94,7 @@ impl NodeFault {
             Self::QuorumDisk(fault) => fault,
             Self::LogDamage(fault) => fault,
             Self::SlowDisk(fault) => fault,
+            Self::Takeover(fault) => fault,
             Self::FollowedFiles(fault) => fault,
             Self::Contention(fault) => fault,
             Self::Standby(fault) => fault,
@@ -109,6 +114,7 @@ impl NodeFault {
     pub(crate) const fn probe(&self) -> Option<Probe> {
         Some(match self {
             Self::QuorumDisk(_) => Probe::QuorumPaths,
+            Self::Takeover(_) => Probe::QuorumDisk,
             Self::FollowedFiles(_) => Probe::FollowedFiles,
             Self::Standby(_) => Probe::Prerequisites,
             Self::DataPath(_) => Probe::DataDisks,
@@ -144,6 +150,7 @@ impl NodeFault {
         match (self, other) {
             (Self::QuorumDisk(one), Self::QuorumDisk(other)) => one.is_same(other),
             (Self::SlowDisk(one), Self::SlowDisk(other)) => one.disk == other.disk,
+            (Self::Takeover(one), Self::Takeover(other)) => one.is_same(other),
             _ => self == other,
         }
     }

@@ -1,0 +1,119 @@
+//! Decides what the rehearsals of a takeover mean for the cluster.
+//!
+//! | finding | reported by | effect |
+//! |---|---|---|
+//! | some paths fail | the member | a condition |
+//! | a takeover of the disk would fail | the member | also a gap, so no forecast or hand-over counts on that member for the disk |
+//! | reservation changes time out | the owner | a condition, and none counts on any member for the disk |
+//!
+//! No finding stops a group, or keeps a node from contending.
+
+use crate::Instant;
+use crate::arbitration::internal::rehearsal::{
+    Cause, ChangeEvidence, Failure, Outcome, Reason, Rehearsal, Step,
+};
+use crate::node::internal::Findings;
+use crate::placement::Gap;
+
+/// What is wrong with the takeover of one disk.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Doubt {
+    /// The gravest failure.
+    pub failure: Failure,
+    /// Whether the takeover would fail. Otherwise another path works.
+    pub is_decisive: bool,
+}
+
+impl Doubt {
+    /// Returns the doubt that a member's rehearsal raises.
+    #[must_use]
+    pub fn of_member(rehearsal: &Rehearsal, now: Instant) -> Option<Self> {
+        let obstacle = rehearsal.obstacle(now);
+        // The probe of the paths reports one that is lost.
+        let is_lost = |one: &Failure| matches!(one.cause, Cause::Unreachable(_));
+        let partial = || {
+            rehearsal
+                .failures(now)
+                .into_iter()
+                .find(|one| !is_lost(one))
+        };
+        Some(Self {
+            is_decisive: obstacle.is_some(),
+            failure: obstacle.or_else(partial)?,
+        })
+    }
+
+    /// Returns the doubt that the owner's reservation changes raise.
+    #[must_use]
+    pub fn of_owner(changes: &ChangeEvidence, now: Instant) -> Option<Self> {
+        let Outcome::Failed(cause) = changes.outcome(now) else {
+            return None;
+        };
+        let (path, step) = (None, Step::Change);
+        Some(Self {
+            failure: Failure { path, step, cause },
+            is_decisive: true,
+        })
+    }
+
+    /// Adds the doubt about the disk `wwid` to this node's findings.
+    pub fn add_to(&self, findings: &mut Findings, wwid: &str) {
+        let Failure { step, cause, .. } = &self.failure;
+        if *step == Step::Change {
+            findings.slow_changes.insert(wwid.to_owned());
+        } else if self.is_decisive {
+            // Older programs know only the gap.
+            let why = format!("{cause}; {}", cause.cure());
+            findings.gaps.insert(Gap::Disk(wwid.to_owned()), why);
+            findings.failed_rehearsals.insert(wwid.to_owned());
+        }
+    }
+}
+
+/// Returns whether an owner should have timed a reservation change, but has no recent result.
+#[must_use]
+pub fn lacks_change_time(changes: &ChangeEvidence, now: Instant) -> bool {
+    changes.outcome(now) == Outcome::Unproven(Reason::NoEvidence)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::arbitration::Mode;
+    use crate::arbitration::internal::rehearsal::{FAILURES_TO_CONFIRM, Finding};
+    use std::time::Duration;
+
+    /// Returns whether there is a condition, and whether there is a gap.
+    fn effects(passes: u32, paths: &[Option<Cause>]) -> (bool, bool) {
+        let (mut rehearsal, took) = (Rehearsal::new(Mode::Persistent), Duration::ZERO);
+        let pass = paths.iter().enumerate().map(|(index, cause)| Finding {
+            path: index.to_string(),
+            step: Step::Read,
+            outcome: cause
+                .clone()
+                .map_or(Outcome::Proven { took }, Outcome::Failed),
+        });
+        for _ in 0..passes {
+            rehearsal.record(Instant::ZERO, pass.clone().collect());
+        }
+        let (doubt, mut findings) = (
+            Doubt::of_member(&rehearsal, Instant::ZERO),
+            Findings::default(),
+        );
+        doubt.iter().for_each(|one| one.add_to(&mut findings, "x"));
+        (doubt.is_some(), !findings.gaps.is_empty())
+    }
+
+    #[test]
+    fn only_a_confirmed_failure_of_every_path_is_a_gap() {
+        let large = || Some(Cause::LargeTransfers { bytes: 1 << 14 });
+        let lost = Some(Cause::Unreachable("timed out".into()));
+        assert_eq!(effects(FAILURES_TO_CONFIRM - 1, &[large()]), (false, false));
+        assert_eq!(effects(FAILURES_TO_CONFIRM, &[large()]), (true, true));
+        assert_eq!(
+            effects(FAILURES_TO_CONFIRM, &[large(), None]),
+            (true, false)
+        );
+        assert_eq!(effects(FAILURES_TO_CONFIRM, &[lost, None]), (false, false));
+    }
+}
