@@ -3,6 +3,7 @@
 use super::log_paths::LogPaths;
 use crate::term::LatestTerm;
 use quorum_core::Instant;
+use quorum_core::arbitration::internal::rehearsal::ChangeEvidence;
 use quorum_core::arbitration::internal::{
     Control, Lineage, Message, Order, Setup, TermState, lineage,
 };
@@ -50,6 +51,10 @@ impl Arbiter {
     /// Returns the state of the term, once the disk has been held.
     pub(super) const fn term(&self) -> Option<&TermState> {
         self.term.state.as_ref()
+    }
+
+    pub(super) const fn change_evidence(&self) -> ChangeEvidence {
+        self.control.change_evidence()
     }
 
     pub(super) const fn lineage(&self) -> Option<&Lineage> {

@@ -174,6 +174,7 @@ impl World {
     /// Executes a command that has reached the disk.
     pub(super) fn execute_disk_command(&mut self, sent: InFlightCommand) {
         let (client, nexus) = (sent.client, sent.client.nexus(sent.path));
+        let nexus = self.san.nexus_behind(nexus);
         let exchange = self.disks[client.disk].unit.perform(nexus, &sent.verb);
         if client.twin.is_none() {
             leases::note_command(self, client.disk, client.number);
@@ -203,7 +204,7 @@ impl World {
     }
 
     /// Draws the round-trip time of a disk command.
-    fn draw_disk_round_trip(&mut self) -> Duration {
+    pub(super) fn draw_disk_round_trip(&mut self) -> Duration {
         let most = u64::try_from(self.times.arbitration.round_trip.as_micros()).unwrap_or(0);
         Duration::from_micros(200 + self.rng.below(most * 9 / 10)) + self.profiles.disk_delay
     }

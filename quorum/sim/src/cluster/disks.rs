@@ -88,7 +88,7 @@ impl World {
     /// Writes a block, and returns whether it has reached the medium.
     pub(super) fn write_block(&mut self, disk: usize, nexus: Nexus) -> bool {
         self.tokens += 1;
-        let unit = &mut self.disks[disk].unit;
+        let (unit, nexus) = (&mut self.disks[disk].unit, self.san.nexus_behind(nexus));
         let admitted = unit.accept_write(nexus, self.tokens, true);
         matches!(admitted, Admission::Accepted { .. }) && unit.land_write(self.tokens)
     }

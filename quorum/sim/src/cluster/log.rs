@@ -119,6 +119,10 @@ impl Storage for RegionHandle {
         {
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, "refused"));
         }
+        let affects = self.lock().fault.map(|fault| fault.affects);
+        if affects == Some(Affected::LargeReads) && buffer.len() > SMALL_WRITE_BYTES {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
         if self.lock().unreadable.is_some_and(|at| range.contains(&at)) {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "medium error"));
         }
@@ -135,6 +139,7 @@ impl Storage for RegionHandle {
         let is_large = bytes.len() > SMALL_WRITE_BYTES;
         let fault = region
             .fault
+            .filter(|fault| fault.affects != Affected::LargeReads)
             .filter(|fault| is_large || fault.affects != Affected::LargeWrites);
         if fault.is_some_and(|fault| !fault.stalls) {
             return Err(io::Error::other("refused"));

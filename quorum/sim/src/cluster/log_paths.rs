@@ -111,7 +111,7 @@ impl World {
     pub(super) fn open_paths(&self, number: u8, disk: usize) -> Result<LogPaths, &'static str> {
         let links = (0..self.san.paths).filter(|link| !self.is_link_down(number, disk, *link));
         let list = Vec::from_iter(links.map(Path::new));
-        if list.is_empty() {
+        if list.is_empty() || self.san.misnamed == Some(number) {
             return Err("the disk does not open");
         }
         let watch_at = self.local_time(number) + self.times_of(number).arbitration.defend_interval;

@@ -49,6 +49,7 @@
 //! | writes that fail while reservation commands pass | `write_faults` |
 //! | rot, medium errors and short writes in a log | `log_damage` |
 //! | partial faults that no repair ends before the recovery | `lasting_faults` |
+//! | rehearsed takeovers, and one lasting fault of a standby | `rehearsals`, `standby_runs` |
 //! | racks, and the other faults of large clusters | `large` |
 //! | generating a run from a seed, and ending it | `plan` |
 //! | the driver of the runs that test one feature | `random_runs` |
@@ -116,6 +117,7 @@ mod random_runs;
 mod recorders;
 mod recovery;
 mod recovery_runs;
+mod rehearsals;
 mod roll;
 mod san_faults;
 mod san_runs;
@@ -124,6 +126,7 @@ pub mod script;
 mod service;
 mod sets;
 mod slots;
+mod standby_runs;
 mod step;
 mod topology;
 mod transitions;
@@ -157,6 +160,7 @@ pub mod internal {
     pub use super::recovery_runs::run_with_recovery;
     #[cfg(feature = "script")]
     pub use super::script::profiles::script_with_profile_guards;
+    pub use super::standby_runs::{EXCUSED_TAKEOVERS, run_with_standby_fault};
     pub use super::write_faults::run_with_write_faults;
 }
 

@@ -6,17 +6,22 @@ use super::World;
 use super::initial_log::node_name;
 use super::san_runs::SanMistake;
 use super::twins::Twin;
+use crate::arbitration::disk::Nexus;
 use crate::rng::Rng;
 use crate::san::{Array, Fate, Link, SanFault, Visitor};
 use quorum_core::Instant;
 use quorum_core::change::Verb as Change;
 use quorum_core::node::Node;
-use scsi::reservation::{Answer, Verb};
+use scsi::reservation::{Answer, Refusal, Verb};
+use scsi::wire::sense::Sense;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How many leases an operator waits for a clean stop before killing the service.
 const STOP_LEASES: u32 = 4;
+
+/// The reply of an array that cannot store a reservation change.
+const INTERNAL_TARGET_FAILURE: Sense = Sense::new(0x04, 0x44, 0x00);
 
 pub(super) struct San {
     /// A stream of its own, so that these faults shift no other.
@@ -32,6 +37,12 @@ pub(super) struct San {
     pub(super) has_had_twin: bool,
     /// When the last fault so far ends.
     pub(super) calm_at: Instant,
+    /// The nexuses that the disk takes for other ones.
+    pub(super) aliases: BTreeMap<Nexus, Nexus>,
+    /// The host on which the disk's name leads to another disk, which its service refuses.
+    pub(super) misnamed: Option<u8>,
+    /// The hosts whose reservation changes are refused.
+    pub(super) refused_changes: Vec<u8>,
     arrays: BTreeMap<usize, Array>,
     links: BTreeMap<(u8, u16), Link>,
     /// The services that are being stopped.
@@ -54,10 +65,18 @@ impl San {
             twin: None,
             has_had_twin: false,
             calm_at: Instant::ZERO,
+            aliases: BTreeMap::new(),
+            misnamed: None,
+            refused_changes: Vec::new(),
             arrays: BTreeMap::new(),
             links: BTreeMap::new(),
             stops: BTreeMap::new(),
         }
+    }
+
+    /// Returns the nexus that the disk sees.
+    pub(super) fn nexus_behind(&self, nexus: Nexus) -> Nexus {
+        self.aliases.get(&nexus).copied().unwrap_or(nexus)
     }
 
     fn route(&self, number: u8, disk: usize, link: u16) -> (Array, Link) {
@@ -104,6 +123,12 @@ impl World {
     ) -> Fate {
         if self.is_silent(disk, number) {
             return Fate::Lost;
+        }
+        if !verb.is_read() && self.san.refused_changes.contains(&number) {
+            return Fate::Refused {
+                answer: Answer::Refused(Refusal::Sense(INTERNAL_TARGET_FAILURE)),
+                is_executed: false,
+            };
         }
         let (array, link) = self.san.route(number, disk, link);
         array.fate(&link, self.now, verb, timeout, &mut self.san.rng)

@@ -13,6 +13,8 @@ use std::time::Duration;
 pub(super) enum Affected {
     /// Writes that are larger than a superblock.
     LargeWrites,
+    /// Reads of that size.
+    LargeReads,
     Writes,
     /// Writes, and reads of the log.
     Transfers,

@@ -84,7 +84,9 @@ impl World {
         };
         let fault = self.write_fault(disk, number);
         if self.is_unresponsive(disk, number)
-            || fault.is_some_and(|fault| fault.affects == Affected::Transfers)
+            || fault.is_some_and(|fault| {
+                matches!(fault.affects, Affected::Transfers | Affected::LargeReads)
+            })
         {
             let bound = self.times_of(number).arbitration.command_bound;
             return self.schedule_disk_update(number, slot, bound, SlotEvent::Seen(None));

@@ -29,6 +29,7 @@ mod roll;
 mod san;
 mod san_guards;
 mod seeds;
+mod standby;
 mod steps;
 mod topology;
 mod unfenced;

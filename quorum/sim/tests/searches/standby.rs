@@ -1,0 +1,48 @@
+//! Whole clusters with one lasting fault of a standby or of the disk.
+
+use crate::seeds;
+use quorum_sim::cluster::internal::{EXCUSED_TAKEOVERS, run_with_standby_fault};
+use std::collections::BTreeMap;
+
+/// The largest share of runs that may end with a named exception, in percent.
+const EXCUSED_PERCENT_MAX: u64 = 5;
+
+/// `STANDBY_SEEDS=FROM..END` selects other seeds.
+#[test]
+#[expect(clippy::print_stdout, reason = "the manual quotes the totals")]
+fn a_healthy_cluster_takes_over() {
+    let range = seeds::selected("STANDBY_SEEDS", 0..24);
+    let (runs, mut totals) = (range.end - range.start, BTreeMap::<_, u64>::new());
+    let reached = seeds::check(range, |seed| {
+        let report = run_with_standby_fault(seed, true);
+        for name in report.counts.keys() {
+            *totals.entry(*name).or_default() += 1;
+        }
+        report
+    });
+    println!("{totals:#?}");
+    let excused = totals.get(EXCUSED_TAKEOVERS).copied().unwrap_or(0);
+    assert!(
+        excused * 100 <= runs * EXCUSED_PERCENT_MAX,
+        "{excused} of {runs}"
+    );
+    for event in [
+        "healthy, and takes over",
+        "the forecast says that a failover would fail",
+    ] {
+        assert!(reached.contains(event), "{event}");
+    }
+}
+
+#[test]
+fn without_the_rehearsal_a_healthy_cluster_fails_to_take_over() {
+    for fault in [
+        "disk: slow changes",
+        "standby: large writes are lost",
+        "standby: large reads are lost",
+        "standby: shared nexus",
+    ] {
+        let damage = format!("a healthy cluster does not take over ({fault})");
+        seeds::assert_found(&damage, 0..200, |seed| run_with_standby_fault(seed, false));
+    }
+}
