@@ -43,7 +43,7 @@ pub struct Preferences {
 /// One side's digest policy.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum DigestPreference {
-    /// This side does not offer digests, but accepts them if the peer prefers them.
+    /// This side prefers no digests, but accepts them if the peer prefers or demands them.
     Unwanted,
     /// CRC32C is offered ahead of no digest.
     Preferred,
@@ -54,7 +54,7 @@ pub enum DigestPreference {
 impl DigestPreference {
     const fn offer(self) -> &'static str {
         match self {
-            Self::Unwanted => "None",
+            Self::Unwanted => "None,CRC32C",
             Self::Preferred => "CRC32C,None",
             Self::Required => "CRC32C",
         }
@@ -499,7 +499,7 @@ mod tests {
         };
         let preferences = Preferences::default();
         for wrong in [
-            "HeaderDigest=CRC32C",
+            "HeaderDigest=MD5",
             "InitialR2T=No",
             "InitialR2T=Reject",
             "MaxBurstLength=262145",
@@ -510,6 +510,9 @@ mod tests {
         ] {
             assert!(concluded(wrong, preferences).is_err(), "{wrong}");
         }
+        let demanded = concluded("HeaderDigest=CRC32C DataDigest=CRC32C", preferences);
+        let digests = demanded.unwrap().digests;
+        assert!(digests.header && digests.data);
         let required = Preferences {
             digests: DigestPreference::Required,
             ..preferences
@@ -522,6 +525,25 @@ mod tests {
         let parameters = parameters.unwrap();
         assert!(parameters.digests.header && !parameters.immediate_data);
         assert_eq!(parameters.first_burst_bytes, 512);
+    }
+
+    #[test]
+    fn the_default_offer_leads_to_digests_only_if_the_target_demands_them() {
+        for (digests, are_used) in [
+            (DigestPreference::Unwanted, false),
+            (DigestPreference::Required, true),
+        ] {
+            let target = Preferences {
+                digests,
+                ..Preferences::default()
+            };
+            let (mut text, mut answers) = (Pairs::new(), Pairs::new());
+            offer(&Preferences::default(), &mut text);
+            respond(&text, &target, &mut Parameters::default(), &mut answers).unwrap();
+            let mut ours = Parameters::default();
+            apply_target_replies(&answers, &Preferences::default(), &mut ours).unwrap();
+            assert_eq!([ours.digests.header, ours.digests.data], [are_used; 2]);
+        }
     }
 
     #[test]
