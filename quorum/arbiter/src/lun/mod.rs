@@ -12,12 +12,13 @@
 //!   the command timeout;
 //! * a unit attention, an abort or an unanswered write is an error that disables the storage,
 //!   because the reservation may be gone. The owner creates a new storage after a clean round, and
-//!   verifies the log's tail again;
+//!   verifies the log's tail again. Only the attentions that `attention` lists are harmless;
 //! * after an unanswered write, another path writes only once that write can no longer land. An
 //!   arbiter from [`crate::arbiter::Arbiter::start_on_disk`] ensures that by fencing the lost path;
 //! * a write succeeds only if all its bytes were transferred. It is repeated only if the unit has
-//!   not executed it, because the unit was busy or in transition, or the write too long. A write
-//!   or flush that ends in ABORTED COMMAND may have been executed in part, and is not repeated;
+//!   not executed it, because the unit was busy, in transition or had a harmless attention, or the
+//!   write was too long. A write or flush that ends in ABORTED COMMAND may have been executed in
+//!   part, and is not repeated;
 //! * a write and its flush use the same path;
 //! * a failed read is tried on each path. If none responds, it is retried in smaller pieces for a
 //!   limited time, and by an owner only after another clean round;
@@ -35,6 +36,7 @@
 //! A log need not occupy the whole unit: [`Lun::part`] selects a range, such as a partition, at
 //! whose first byte the log begins.
 
+mod attention;
 mod failure;
 mod identity;
 pub mod internal;

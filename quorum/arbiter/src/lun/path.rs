@@ -5,7 +5,7 @@
 //! data is no such response, because Hyper-V's driver also reports some failures that way.
 
 use super::failure::{Cause, Failure};
-use super::{ATTENTIONS_MAX, READ_CAPACITY, lock};
+use super::{ATTENTIONS_MAX, READ_CAPACITY, attention, lock};
 use crate::arbiter::LogPaths;
 use quorum_protocol::arbitration::PathId;
 use quorum_protocol::arbitration::internal::PathReport;
@@ -17,6 +17,7 @@ use scsi::wire::capacity::ALLOCATION_LENGTH_16;
 use scsi::wire::cdb::{Cdb, Command};
 use scsi::wire::sense::key;
 use scsi::wire::status::Status;
+use std::cell::Cell;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -277,7 +278,11 @@ impl IdlePath<'_> {
             };
             self.device.execute(cdb, data, left)
         };
+        let attentions = Cell::new(0);
         let is_awaited = |done: &Completion| {
+            if attention::is_harmless(done) {
+                return attentions.replace(attentions.get() + 1) < ATTENTIONS_MAX;
+            }
             Transient::of_completion(done, is_read).is_some_and(|why| why.is_awaited(is_only_path))
         };
         let was_busy = |sent: &Result<Completion, _>| sent.as_ref().is_ok_and(is_awaited);

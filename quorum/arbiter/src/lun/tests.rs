@@ -158,6 +158,32 @@ fn a_write_is_acknowledged_only_if_it_is_stored_and_repeated_only_if_it_was_not_
 }
 
 #[test]
+fn only_an_attention_that_cannot_mean_a_lost_reservation_or_another_unit_is_repeated() {
+    let harmless = ["2a/01", "2a/06", "38/07", "5d/00"];
+    let others = [
+        "28/00", "29/00", "29/03", "29/07", "2a/00", "2a/03", "2a/04", "2a/05", "2a/09", "2f/00",
+        "3f/03", "3f/0e", "80/01",
+    ];
+    let write_and_read = |schedule: &str| {
+        let dir = TestDir::new("lun-attentions");
+        let (storage, mut stored) = (lun_with(&dir, schedule).unfenced(), [0; 512]);
+        storage.write_all_durable(&[(0, &[7; 512])]).ok()?;
+        storage.read_at(0, &mut stored).ok().map(|()| stored)
+    };
+    for command in ["WRITE", "SYNC", "READ"] {
+        for code in harmless.iter().chain(&others) {
+            let schedule = format!("first 2 {command}: sense 06/{code}");
+            let expected = harmless.contains(code).then_some([7; 512]);
+            assert_eq!(write_and_read(&schedule), expected, "{schedule}");
+        }
+    }
+    let then_preempted = "at 1 WRITE: sense 06/2a/06; at 2 WRITE: sense 06/2a/05";
+    for schedule in [then_preempted, "WRITE: sense 06/2a/06"] {
+        assert_eq!(write_and_read(schedule), None, "{schedule}");
+    }
+}
+
+#[test]
 fn a_log_outlasts_a_transition_of_all_paths_and_avoids_one_that_stays_in_it() {
     const BRIEF: &str = "first 3 opcode 00: sense 02/04/0a; first 3 READ: sense 0b/44/00";
     const LASTING: &str = "opcode 00: sense 02/04/0a; READ: sense 02/04/0a; WRITE: sense 02/04/0a";
