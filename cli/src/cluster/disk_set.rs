@@ -18,6 +18,7 @@ use qctl_toolkit::disk::plan::{Consent, OVERWRITE_HELP};
 use quorum::service::node::{DiskSet, SetDisk, Status};
 use quorum::service::requests::{NewDisk, SeeDisk, WantDisks};
 use quorum_core::views;
+use quorum_service::membership::founding::internal::is_wwid;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -250,7 +251,9 @@ pub(crate) fn resolve_disk_name(
         return Ok(new_disk_from_member(disk));
     }
     Ok(NewDisk {
-        wwid: wwid_of(context, name)?,
+        wwid: wwid_of(context, name, |name| {
+            set.list.iter().any(|one| one.wwid == name)
+        })?,
         name: qctl_toolkit::disk::opening::absolute_name(name),
         log_bytes: None,
     })
@@ -283,6 +286,12 @@ pub(crate) fn change(
     if changes {
         ensure_ready(host, status)?;
         let kept = || desired.disks.iter().chain(&desired.spares);
+        if let Some(disk) = kept().find(|disk| !is_wwid(&disk.wwid)) {
+            let mut failure = super::disk::no_wwid_error(&disk.name, super::disk::AMONG_OTHERS);
+            failure.next =
+                "first move to a disk that has a WWID: qctl cluster disk DISK".to_owned();
+            return Err(failure);
+        }
         if set
             .list
             .iter()

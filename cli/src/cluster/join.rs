@@ -20,9 +20,12 @@ use quorum::service::node::{DiskNames, Seat, Status};
 use quorum::service::requests::{Invitation, Invite, InviteWitness, Reseat, SetConfig, Terms};
 use quorum_core::arbitration::Mode;
 use quorum_core::internal::Kind;
-use quorum_service::membership::founding::internal::{present_key, profile_in_force};
+use quorum_service::membership::founding::internal::{
+    check_cluster_log, is_wwid, present_key, profile_in_force,
+};
 use schemars::JsonSchema;
 use scsi::disk::Options;
+use scsi::disk::internal::has_name;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};
@@ -192,8 +195,8 @@ impl Join {
         }
         let named = self.disks.iter().filter_map(|text| split_wwid(text));
         let checked = named.map(|(wanted, disk)| {
-            let found = super::disk::wwid_of(context, disk)?;
             let digits = |wwid: &str| wwid.rsplit(['.', 'x']).next().map(str::to_ascii_lowercase);
+            let found = super::disk::wwid_of(context, disk, |name| digits(name) == digits(wanted))?;
             if digits(&found) != digits(wanted) {
                 let message = format!("{disk} is the disk {found}, not {wanted}");
                 return Err(Failure::new(Exit::Unsafe, message, "qctl disk list"));
@@ -305,7 +308,8 @@ impl Join {
         }
         let known = kept.as_ref().map(|seat| seat.disk.clone());
         let known = known.filter(|disk| DiskName::parse(disk).is_none());
-        let known = known.filter(|disk| disk_warning(context, disk, &admission.wwid).is_none());
+        let known =
+            known.filter(|disk| disk_warning(context, disk, &admission.wwid, None).is_none());
         let wwid = admission.wwid.clone();
         // Warn only when the second node joins. With a third, or with a witness, the quorum set is
         // about to grow to three disks.
@@ -328,7 +332,7 @@ impl Join {
         };
         local_seat::take_new_seat(&self.host, &reseat)?;
         if !self.no_disk
-            && let Some(remark) = disk_warning(context, &seat.disk, &wwid)
+            && let Some(remark) = disk_warning(context, &seat.disk, &wwid, Some(&seat))
         {
             context.output.message(&remark);
         }
@@ -366,10 +370,7 @@ fn require_exclusion(
     let disk = reject_missing_disk(&seat.disk)
         .and_then(|()| open(&seat.disk, &context.global, &Options::default()));
     // `disk_warning` reports a disk that is missing, and the service probes it once it appears.
-    let Some(disk) = disk
-        .ok()
-        .filter(|disk| disk.identity.wwid.as_deref() == Some(wwid))
-    else {
+    let Some(disk) = disk.ok().filter(|disk| has_name(&disk.identity, wwid)) else {
         return Ok(());
     };
     require_for_joiner(disk, profile.times(mode).defend_interval).map_err(|mut failure| {
@@ -388,8 +389,8 @@ fn split_wwid(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Returns a warning if this host cannot see the quorum disk. Such a node is a normal member, but
-/// cannot become the owner.
-fn disk_warning(context: &Context, disk: &str, wwid: &str) -> Option<String> {
+/// cannot become the owner. A disk without a WWID is checked for the log of `seat`, if given.
+fn disk_warning(context: &Context, disk: &str, wwid: &str, seat: Option<&Seat>) -> Option<String> {
     // Skip a hosted disk, because only the service can open it. If it does not respond,
     // `qctl status` reports that.
     if DiskName::parse(disk).is_some() {
@@ -399,7 +400,11 @@ fn disk_warning(context: &Context, disk: &str, wwid: &str) -> Option<String> {
         reject_missing_disk(disk).and_then(|()| open(disk, &context.global, &Options::default()));
     let next = "this node cannot become the owner until it sees the disk (specify it with --disk)";
     match found {
-        Ok(found) if found.identity.wwid.as_deref() == Some(wwid) => None,
+        Ok(found) if has_name(&found.identity, wwid) => None,
+        Ok(found) if !is_wwid(wwid) => {
+            let why = check_cluster_log(found, seat?).err()?;
+            Some(format!("{why}; {next}"))
+        }
         Ok(found) => {
             let found = found.identity.wwid.unwrap_or_else(|| "unknown".into());
             Some(format!(

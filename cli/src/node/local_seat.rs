@@ -143,7 +143,7 @@ pub(crate) fn disk_has_wwid(context: &Context, disk: &str, wwid: &str) -> bool {
     let found = qctl_toolkit::disk::opening::reject_missing_disk(disk).and_then(|()| {
         qctl_toolkit::disk::opening::open(disk, &context.global, &Options::default())
     });
-    found.is_ok_and(|found| found.identity.wwid.as_deref() == Some(wwid))
+    found.is_ok_and(|found| scsi::disk::internal::has_name(&found.identity, wwid))
 }
 
 /// Returns the error for a machine that is already a member of a cluster.

@@ -51,6 +51,7 @@ mod lost_nodes;
 mod mount;
 mod moving;
 mod networks;
+mod no_wwid;
 mod ordering;
 mod path_health;
 mod power_fencing;

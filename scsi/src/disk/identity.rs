@@ -73,9 +73,38 @@ impl Identity {
     }
 }
 
+/// Returns whether `name` is one of the unit's world-wide names. A unit keeps its names when it
+/// gains a better one, but that one becomes its WWID.
+#[must_use]
+pub fn has_name(identity: &Identity, name: &str) -> bool {
+    let mut names = identity.wwid.iter().chain(&identity.names);
+    names.any(|one| one == name)
+}
+
+/// Returns whether one unit's WWID is a name of the other. A lesser name that both have proves
+/// nothing, because some vendors give all units the same T10 name.
+#[must_use]
+pub fn is_same_unit(one: &Identity, other: &Identity) -> bool {
+    let names = |one: &Identity, other| one.wwid.iter().any(|wwid| has_name(other, wwid));
+    names(one, other) || names(other, one)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_unit_that_gains_a_name_stays_the_same_but_a_shared_lesser_name_proves_nothing() {
+        let unit = |names: &[&str]| Identity {
+            wwid: names.first().map(ToString::to_string),
+            names: names.iter().map(ToString::to_string).collect(),
+            ..Identity::default()
+        };
+        let (before, after) = (unit(&["t10.A"]), unit(&["naa.1", "t10.A"]));
+        assert!(is_same_unit(&before, &after) && is_same_unit(&after, &before));
+        assert!(!is_same_unit(&after, &unit(&["naa.2", "t10.A"])));
+        assert!(!is_same_unit(&unit(&[]), &unit(&[])));
+    }
 
     #[test]
     fn an_address_is_four_numbers_and_nothing_else() {

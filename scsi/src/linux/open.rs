@@ -505,12 +505,14 @@ pub(super) fn command_nodes(disk: &ScsiDisk, roots: &Roots) -> Vec<(String, Acce
 pub(super) fn ensure_same_disk(
     node: &str,
     wanted: &str,
-    found: Option<String>,
+    found: crate::disk::Identity,
 ) -> Result<(), OpenError> {
-    if found.as_deref() == Some(wanted) {
+    if crate::disk::internal::has_name(&found, wanted) {
         return Ok(());
     }
-    let found = found.unwrap_or_else(|| "one without a WWID".to_owned());
+    let found = found
+        .wwid
+        .unwrap_or_else(|| "one without a WWID".to_owned());
     Err(OpenError::CannotOpen {
         name: node.to_owned(),
         why: format!("the device node now refers to a different disk, {found}"),

@@ -4,6 +4,7 @@ use super::identity;
 use super::resolve::{ResolvedDevice, ScsiDisk, resolve};
 use super::scsi_paths::ScsiPath;
 use super::sysfs::{self, Roots};
+use crate::disk::internal::has_name;
 use crate::disk::probe::{Listed, PathState};
 use std::path::Path;
 use std::time::Duration;
@@ -26,7 +27,7 @@ pub(super) fn of_device(device: ResolvedDevice, wwid: &str, roots: &Roots) -> Ve
     };
     let scsi = disks
         .iter()
-        .filter(|disk| identity::of_scsi(disk, roots).wwid.as_deref() == Some(wwid))
+        .filter(|disk| has_name(&identity::of_scsi(disk, roots), wwid))
         .map(|disk| scsi_path(disk, roots));
     let nvme = namespaces
         .iter()

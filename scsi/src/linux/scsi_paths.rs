@@ -29,21 +29,29 @@ use std::time::{Duration, Instant};
 const PAGE_BYTES: usize = 4096;
 
 /// The attributes that identify a path.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 struct Route {
     /// The sysfs directory, which names the adapter, the session or remote port, and the LUN.
     device: PathBuf,
     wwid: Option<String>,
+    /// All world-wide names of the unit. A rescan may add one, and make it the WWID.
+    names: Vec<String>,
     nexus: Option<NexusId>,
 }
 
 impl Route {
     fn of(disk: &ScsiDisk, roots: &Roots) -> Self {
+        let unit = identity::of_scsi(disk, roots);
         Self {
             device: disk.device.clone(),
-            wwid: identity::of_scsi(disk, roots).wwid,
+            wwid: unit.wwid,
+            names: unit.names,
             nexus: identity::nexus_of_scsi(disk),
         }
+    }
+
+    fn leads_to(&self, wwid: &str) -> bool {
+        self.wwid.iter().chain(&self.names).any(|name| name == wwid)
     }
 }
 
@@ -120,7 +128,7 @@ impl ScsiPath {
         // Check after opening, when the node's name can no longer pass to another device.
         let found = Route::of(&disk, &self.roots);
         if let Some(wwid) = &self.route.wwid {
-            ensure_same_disk(&node, wwid, found.wwid)?;
+            ensure_same_disk(&node, wwid, identity::of_scsi(&disk, &self.roots))?;
         }
         if found.nexus != self.route.nexus || disk_at(found.device) != disk {
             return Err(OpenError::CannotOpen {
@@ -312,8 +320,10 @@ impl NewPaths {
         let mut new = Vec::new();
         for path in paths_of_map(&self.map, &self.roots) {
             let route = path.route.clone();
-            if route.wwid.as_ref() == Some(&self.wwid)
-                && !self.known.contains(&route)
+            let is_it = |one: &Route| one.device == route.device && one.nexus == route.nexus;
+            let is_known = |one: &Route| is_it(one) && one.leads_to(&self.wwid);
+            if route.leads_to(&self.wwid)
+                && !self.known.iter().any(is_known)
                 && let Ok(path) = path.into_map_path(options)
             {
                 self.known.push(route);

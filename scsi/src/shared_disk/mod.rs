@@ -91,7 +91,8 @@ impl SharedDisk {
         #[cfg(feature = "initiator")]
         let lock = SessionLock::take(&self.access.lock_dir_or_default(), &[name], timeout)?;
         let disk = disk::open(name, &self.access.options(Purpose::Change))?;
-        if self.disk.identity.wwid.is_some() && disk.identity.wwid != self.disk.identity.wwid {
+        let known = &self.disk.identity;
+        if known.wwid.is_some() && !disk::internal::is_same_unit(known, &disk.identity) {
             return Err(DiskError::Replaced);
         }
         Ok(Registrant {

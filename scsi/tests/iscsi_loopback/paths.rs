@@ -151,3 +151,54 @@ fn a_probe_asks_for_the_port_state_only_if_it_may_clear_attentions() {
         );
     }
 }
+
+/// A device whose page 83h ends after its first designator, which is the T10 name.
+struct OnlyT10(Box<dyn Device>);
+
+impl Device for OnlyT10 {
+    fn execute(
+        &mut self,
+        cdb: &Cdb,
+        data: Data<'_>,
+        timeout: Duration,
+    ) -> Result<Completion, DeviceError> {
+        match data {
+            Data::In(page) if cdb.as_bytes().starts_with(&[0x12, 1, 0x83]) => {
+                let done = self.0.execute(cdb, Data::In(page), timeout)?;
+                page[3] = 4 + page[7];
+                Ok(done)
+            }
+            Data::In(_) | Data::Out(_) | Data::None => self.0.execute(cdb, data, timeout),
+        }
+    }
+
+    fn reset(&mut self, _: ResetScope, _: bool, _: Duration) -> Result<(), ResetError> {
+        Err(ResetError::Unsupported)
+    }
+}
+
+#[test]
+fn a_unit_that_gains_a_name_stays_the_same_on_another_portal_and_in_a_new_session() {
+    let target = Target::start("at 1 on TUR: drop", "");
+    let cable = Cable::to(target.address()).unwrap();
+    let wrap = |path: &str, devices: Vec<Box<dyn Device>>| {
+        if path != url(&[cable.address]) {
+            return devices;
+        }
+        let hide = |device| Box::new(OnlyT10(device)) as Box<dyn Device>;
+        devices.into_iter().map(hide).collect()
+    };
+    let options = disk::Options {
+        wrap_device: Some(&wrap),
+        ..options(Purpose::Verb)
+    };
+    let both = disk::open(&url(&[target.address(), cable.address]), &options).unwrap();
+    assert_eq!((both.paths.len(), both.identity.names.len()), (2, 2));
+
+    let mut disk = disk::open(&url(&[cable.address]), &options).unwrap();
+    assert!(disk.identity.wwid.as_ref().unwrap().starts_with("t10."));
+    assert_eq!(disk.identity.wwid, both.identity.wwid);
+    test_path(&mut disk, 0).unwrap_err();
+    // Only the wrapper of the first login hides the NAA name.
+    assert_eq!(test_path(&mut disk, 0).map(drop), Ok(()));
+}

@@ -110,11 +110,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     let mut remarks = std::mem::take(&mut disk.remarks);
     remarks.extend(warnings);
     if disk.identity.wwid.is_none() {
-        let name = setup::unique_name(disk);
-        remarks.push(format!(
-            "the disk has no world-wide name; identifying it as {name}, so other paths to it \
-             will not be detected"
-        ));
+        remarks.push(setup::no_wwid_warning(disk));
     }
     let node = match args.node {
         Some(node) => NodeNumber(node),
@@ -177,8 +173,8 @@ fn site(args: &Args, disk: &Disk) -> Result<Site, Failure> {
     let (_, runtime_dir) = setup::directories(disk, host.as_deref()).map_err(refusal)?;
     let nexuses = disk.paths.iter().flat_map(|path| path.lock_names.clone());
     Ok(Site {
+        wwid: setup::name_in_files(disk, &runtime_dir),
         runtime_dir,
-        wwid: setup::unique_name(disk),
         nexuses: nexuses.collect(),
     })
 }

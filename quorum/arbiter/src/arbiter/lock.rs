@@ -11,7 +11,7 @@
 //! * Descriptors are closed on exec, unless the caller of [`NexusLock::descriptor`] clears that
 //!   flag.
 
-use super::names::file_name;
+use super::names::{common_prefix, file_name};
 use crate::host::now;
 use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
 use quorum_protocol::Instant;
@@ -82,6 +82,16 @@ pub fn lock_nexuses(
         }
     };
     BTreeSet::from_iter(nexuses).into_iter().map(lock).collect()
+}
+
+/// Returns whether any nexus has been locked under this name of a disk.
+pub(crate) fn has_lock_files(runtime_dir: &Path, wwid: &str) -> bool {
+    let prefix = common_prefix(NEXUS, wwid);
+    let mut files = std::fs::read_dir(runtime_dir)
+        .into_iter()
+        .flatten()
+        .flatten();
+    files.any(|file| file.file_name().to_string_lossy().starts_with(&prefix))
 }
 
 fn pid_text(pid: Option<u32>) -> String {

@@ -9,6 +9,9 @@ use scsi::internal::hash::fnv1a64;
 /// may follow.
 const FILE_NAME_MAX: usize = 180;
 
+/// The length to which a longer name is truncated, before a tilde and its hash.
+const KEPT_BYTES: usize = FILE_NAME_MAX - 17;
+
 /// Joins `kind` and `names`, escaping all bytes of the names except letters, digits, `-` and `_` as
 /// `%xx`.
 #[must_use]
@@ -28,8 +31,15 @@ pub fn file_name(kind: &str, names: &[&str]) -> String {
         return escaped;
     }
     let hash = fnv1a64(escaped.as_bytes());
-    escaped.truncate(FILE_NAME_MAX - 17);
+    escaped.truncate(KEPT_BYTES);
     format!("{escaped}~{hash:016x}")
+}
+
+/// Returns the beginning of all file names of this kind that have `first` and further names.
+pub(super) fn common_prefix(kind: &str, first: &str) -> String {
+    let mut prefix = file_name(kind, &[first, ""]);
+    prefix.truncate(KEPT_BYTES);
+    prefix
 }
 
 #[cfg(test)]

@@ -35,8 +35,8 @@ pub(super) fn recognise(path: &LunPath, wwid: &str, timeout: Duration) -> Result
         Err(failure) if matches!(failure.cause, Cause::InvalidField | Cause::Other) => page.clear(),
         Err(failure) => return Err(failure),
     }
-    let found = DeviceIdentification::parse(&page).ok();
-    if found.and_then(|page| page.wwid()).as_deref() != Some(wwid) {
+    let found = DeviceIdentification::parse(&page).unwrap_or_default();
+    if found.names().iter().all(|name| name != wwid) {
         doubt_identity(wwid);
     }
     Ok(())

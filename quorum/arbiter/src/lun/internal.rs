@@ -40,6 +40,20 @@ pub fn confirm_disk(lun: &Lun) -> io::Result<()> {
     Ok(())
 }
 
+/// Calls `check` once for each path, which is the first that its reads try. A path that fails
+/// leaves them to the others. The paths keep their order.
+///
+/// # Errors
+/// Returns the first error of `check`.
+pub fn check_each_path<E>(lun: &Lun, check: impl Fn() -> Result<(), E>) -> Result<(), E> {
+    let paths = lun.paths().all();
+    paths.iter().try_for_each(|path| {
+        let checked = check();
+        lun.paths().avoid(path);
+        checked
+    })
+}
+
 /// Returns the owner's paths that have accepted I/O for at least `time`, but are not registered.
 #[must_use]
 pub fn unwritable_paths(lun: &Lun, time: Duration) -> Vec<String> {

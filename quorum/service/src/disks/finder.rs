@@ -1,12 +1,18 @@
 //! Resolves a disk's world-wide name to its name on this host.
+//!
+//! A cluster's only quorum disk may lack a world-wide name. It is then expected under the name in
+//! the node's membership record, and recognised by its log. The disks of a set cannot be recognised
+//! that way, because their logs have the same name.
 
 use crate::base::Context;
+use crate::disks::driver::recognition::{check_by_log, is_wwid};
 use crate::disks::{Disks, driver as disk};
 use quorum_arbiter::internal::setup::ExpectedDisk;
 use quorum_core::arbitration::Mode;
 use quorum_core::views::DiskPlace;
 use quorum_net::files;
-use scsi::disk::{Disk, Purpose};
+use scsi::disk::internal::has_name;
+use scsi::disk::{Disk, Identity, Purpose};
 use scsi::internal::files::create_dirs;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -59,13 +65,18 @@ pub(crate) struct Finder {
     seat: disk::Seat,
     /// The world-wide name of the disk in this node's membership record, if known.
     wwid: Option<String>,
+    /// The recorded name of the cluster's only quorum disk, if that has no world-wide name.
+    unnamed: Option<String>,
 }
 
 impl Disks {
     pub(crate) fn finder(&self, cx: &Context) -> Finder {
+        let cluster = &cx.node.views().cluster;
+        let single = cluster.disk.as_ref().filter(|_| cluster.disks.is_none());
         Finder {
             seat: self.own_disk(cx),
             wwid: cx.seat.wwid.clone(),
+            unnamed: single.filter(|name| !is_wwid(name)).cloned(),
         }
     }
 }
@@ -92,17 +103,19 @@ impl Finder {
     }
 
     /// Like [`Self::find`], but reads only the disk's identity, which clears no unit attention.
+    /// That does not suffice for a disk without a world-wide name.
     pub(crate) fn identify(&self, place: &DiskPlace) -> Result<String, String> {
-        self.find_by(place, |seat| disk::read_wwid(seat, PROBE_TIMEOUT))
+        self.find_by(place, |seat| disk::read_identity(seat, PROBE_TIMEOUT))
     }
 
     /// Opens the disk without contending for it.
     pub(crate) fn open(&self, place: &DiskPlace) -> Result<Disk, String> {
         let seat = self.seat_at(&self.identify(place)?, place);
         let disk = disk::open_disk(&seat, Purpose::Verb, PROBE_TIMEOUT)?;
-        ExpectedDisk::Wwid(&place.wwid)
-            .check(&disk)
-            .map_err(|why| why.to_string())?;
+        if !self.is_unnamed(place) {
+            let checked = ExpectedDisk::Wwid(&place.wwid).check(&disk);
+            checked.map_err(|why| why.to_string())?;
+        }
         Ok(disk)
     }
 
@@ -111,6 +124,8 @@ impl Finder {
     pub(crate) fn probe(&self, place: &DiskPlace) -> Result<String, String> {
         if self.seat.mode == Mode::Spc2 {
             self.identify(place)
+        } else if self.is_unnamed(place) {
+            check_by_log(&self.seat, PROBE_TIMEOUT, true).map(|()| self.seat.disk.clone())
         } else {
             self.find(place)
         }
@@ -118,6 +133,9 @@ impl Finder {
 
     /// Returns the names that the disk may have on this host, in order of preference.
     pub(crate) fn names(&self, place: &DiskPlace) -> Result<Vec<String>, String> {
+        if self.is_unnamed(place) {
+            return Ok(vec![self.seat.disk.clone()]);
+        }
         let given = DiskNames::read(&self.seat.state_dir);
         let given = given
             .map_err(|why| format!("{DISK_NAMES_FILE}: {why}"))?
@@ -140,20 +158,27 @@ impl Finder {
         Ok(names)
     }
 
+    fn is_unnamed(&self, place: &DiskPlace) -> bool {
+        self.unnamed.as_ref() == Some(&place.wwid)
+    }
+
     fn find_by(
         &self,
         place: &DiskPlace,
-        identify: impl Fn(&disk::Seat) -> Result<Option<String>, String>,
+        identify: impl Fn(&disk::Seat) -> Result<Identity, String>,
     ) -> Result<String, String> {
+        if self.is_unnamed(place) {
+            return check_by_log(&self.seat, PROBE_TIMEOUT, false).map(|()| self.seat.disk.clone());
+        }
         let mut why = None;
         for name in self.names(place)? {
             let found = identify(&self.seat_at(&name, place));
-            if matches!(&found, Ok(Some(wwid)) if *wwid == place.wwid) {
+            if matches!(&found, Ok(identity) if has_name(identity, &place.wwid)) {
                 return Ok(name);
             }
             why.get_or_insert_with(|| match found {
                 Ok(found) => {
-                    let found = found.unwrap_or_else(|| "without a name".to_owned());
+                    let found = found.wwid.unwrap_or_else(|| "without a name".to_owned());
                     format!("{name} refers to the disk {found} on this machine")
                 }
                 Err(why) => format!("{name}: {why}"),

@@ -2,11 +2,14 @@
 //!
 //! Version 0.1.4 accepted a copy of a single quorum disk, and an upgrade must not stop a cluster
 //! that runs on one. So a node insists on the WWID only once it has seen it under that name.
+//! Until then, and on a disk without a WWID, it insists on the cluster's log.
 
 use super::Disks;
+use super::driver::recognition::DiskRecord;
 use super::slots::OpenSlot;
 use crate::base::Context;
 use quorum_arbiter::internal::threads;
+use quorum_core::ids::Position;
 use quorum_net::files;
 use std::cell::RefCell;
 use std::path::Path;
@@ -57,22 +60,35 @@ impl Disks {
 
     /// Makes the slot of the membership record's disk reject any other disk.
     pub(super) fn expect_pinned_disk(&self, cx: &Context, slot: &OpenSlot) {
-        if let Some(wwid) = recorded_wwid(cx)
-            && slot.name == cx.seat.disk
-            && self.pinned.is(wwid)
-        {
-            slot.contender.expect_disk(wwid);
+        if slot.name != cx.seat.disk {
+            return;
         }
+        if let Some(wwid) = recorded_wwid(cx).filter(|wwid| self.pinned.is(wwid)) {
+            return slot.contender.expect_disk(wwid);
+        }
+        // A node that has run without the disk is ahead of its log.
+        let position = if cx.seat.returns || cx.seat.without_disk {
+            Position::START
+        } else {
+            cx.node.copy().position()
+        };
+        let name = recorded_name(cx).map(str::to_owned);
+        slot.contender.recognise_by(DiskRecord { name, position });
     }
 }
 
-/// Returns the WWID of the shared disk in this node's membership record, if it is known.
-fn recorded_wwid(cx: &Context) -> Option<&str> {
+/// Returns the cluster's name for the disk in this node's membership record, if it is known.
+fn recorded_name(cx: &Context) -> Option<&str> {
     let cluster = &cx.node.views().cluster;
     // The record has a WWID only once this node has followed the cluster to another disk.
     let has_first_disk = cluster.came_to.is_none() && cluster.disks.is_none();
     let first = cluster.disk.as_deref().filter(|_| has_first_disk);
-    let wwid = cx.seat.wwid.as_deref().or(first)?;
+    cx.seat.wwid.as_deref().or(first)
+}
+
+/// Returns the WWID of the shared disk in this node's membership record, if it is known.
+fn recorded_wwid(cx: &Context) -> Option<&str> {
+    let wwid = recorded_name(cx)?;
     // A disk without a WWID is recorded under one host's name for it.
     let (form, _) = wwid.split_once('.')?;
     ["naa", "eui", "t10", "uuid", "iqn", "nvme"]

@@ -1,5 +1,6 @@
 //! Items for this project's own crates. They may change in any release.
 
+pub use super::identity::{has_name, is_same_unit};
 #[cfg(all(feature = "linux", feature = "initiator"))]
 pub use super::probe::{Attentions, PathProbe, PathState};
 #[cfg(any(feature = "linux", feature = "initiator"))]

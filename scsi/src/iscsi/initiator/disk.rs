@@ -7,7 +7,7 @@ use super::url::{Url, split_session};
 use super::{arbiter_isid, lun_isid, os, own_isid, verbs_isid};
 use crate::compat::texts::UNOPENED_PATH;
 use crate::disk::attempt::{Progress, gather, timeout_error};
-use crate::disk::internal::{ArbiterPreview, PlannedSession};
+use crate::disk::internal::{ArbiterPreview, PlannedSession, has_name};
 use crate::disk::paths::path_from_device;
 use crate::disk::same_unit::SameUnit;
 use crate::disk::{AccessMethod, Disk, Identity, OpenError, Options, Path, Purpose, Wait};
@@ -42,7 +42,10 @@ pub(crate) fn open_disk(
     for (index, (session, result)) in sessions.into_iter().zip(results).enumerate() {
         let mut login = BackgroundLogin::new(count.clone());
         errors.push(match result {
-            Progress::Done(Ok(Connected { mut nexus, .. })) if nexus.wwid == wwid => {
+            Progress::Done(Ok(Connected { mut nexus, .. }))
+                if nexus.wwid.is_some() == wwid.is_some() =>
+            {
+                nexus.wwid.clone_from(&wwid);
                 nexus.patience = patience;
                 nexus.background = logs_in_later.then_some(login);
                 nexus.count_session();
@@ -216,18 +219,30 @@ fn common_identity(
         Progress::Done(result) => result.as_ref().ok(),
         Progress::Running(_) => None,
     });
-    let mut named = open.clone().filter(|one| one.identity.wwid.is_some());
-    let Some(first) = named.next().or_else(|| open.next()) else {
+    let named = Vec::from_iter(open.clone().filter(|one| one.identity.wwid.is_some()));
+    let other_than = |first: &Connected| {
+        let wwid = first.identity.wwid.as_deref()?;
+        named.iter().find(|one| !has_name(&one.identity, wwid))
+    };
+    // While an array's controllers are upgraded in turn, only one may report a further name.
+    let common = named.iter().find(|one| other_than(one).is_none());
+    let Some(first) = common.or(named.first()).copied().or_else(|| open.next()) else {
         return Ok(None);
     };
-    if let Some(other) = named.find(|one| one.identity.wwid != first.identity.wwid) {
+    if let Some(other) = other_than(first) {
         let (other, first) = (&other.nexus.options.portal, &first.nexus.options.portal);
         return Err(bad_name(
             name,
             format!("{other} and {first} serve different disks"),
         ));
     }
-    Ok(Some(first.identity.clone()))
+    let mut identity = first.identity.clone();
+    for name in named.iter().flat_map(|one| &one.identity.names) {
+        if !has_name(&identity, name) {
+            identity.names.push(name.clone());
+        }
+    }
+    Ok(Some(identity))
 }
 
 const fn is_unreachable(error: &OpenError) -> bool {

@@ -116,6 +116,7 @@ impl Login {
         let mut inquiry = |vpd| inquire(&mut *self.wrapped, vpd, bound());
         let named = |page: &DeviceIdentification| Identity {
             wwid: page.wwid(),
+            names: page.names(),
             transport: Some("iscsi".to_owned()),
             ..Identity::default()
         };
@@ -150,7 +151,6 @@ impl Login {
             serial: serial
                 .map(|page| page.serial)
                 .filter(|serial| !serial.is_empty()),
-            names: page.names(),
             ..named(&page)
         };
         Ok((identity, page))

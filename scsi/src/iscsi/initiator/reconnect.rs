@@ -16,6 +16,7 @@ use super::device::Nexus;
 use super::identify::{Connected, Detail, Login};
 use crate::device::DeviceError;
 use crate::disk::attempt::{Attempt, Progress, STRAGGLER_WAIT};
+use crate::disk::internal::has_name;
 use crate::reservation::Unsent;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -131,7 +132,7 @@ impl Nexus {
 
     /// Takes over a session, unless it leads to another unit.
     fn adopt(&mut self, Connected { nexus, identity }: Connected) -> Result<(), String> {
-        if identity.wwid != self.wwid {
+        if !self.wwid.iter().all(|wwid| has_name(&identity, wwid)) {
             return Err(match identity.wwid {
                 Some(other) => format!("the portal serves a different disk, {other}"),
                 None => "the portal serves no logical unit that reports a WWID".to_owned(),
@@ -141,6 +142,7 @@ impl Nexus {
             loss_unreported: self.has_connected,
             background: self.background.take(),
             patience: self.patience,
+            wwid: self.wwid.take(),
             ..*nexus
         };
         self.count_session();

@@ -18,6 +18,7 @@ use crate::contest::contender::each_line;
 use crate::contest::{Contest, ContestMessage};
 use crate::disk::condition::{Admission, Condition};
 use crate::disk::{list, opening};
+use scsi::disk::internal::has_name;
 use scsi::reservation::Key;
 use serde_json::{Value, json};
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -128,7 +129,7 @@ impl Agent {
         };
         let name = open.name.or_else(|| {
             let mut disks = list::whole_disks().into_iter();
-            let found = disks.find(|disk| disk.identity.wwid.as_ref() == Some(&wanted));
+            let found = disks.find(|disk| has_name(&disk.identity, &wanted));
             found.map(|disk| disk.name)
         });
         let name = name.ok_or_else(|| not_seen(format!("no disk has the WWID {wanted}")))?;
@@ -138,7 +139,7 @@ impl Agent {
         global.chap_file = global.chap_file.or(open.chap_file);
         let site = TestDisk::open_on_one_of_two_hosts(&name, REMOTE_NODE, &global)?;
         let wwid = site.identity.wwid.as_deref().unwrap_or("none");
-        if wwid != wanted {
+        if !has_name(&site.identity, &wanted) {
             return Err(not_seen(format!(
                 "{name} is not the same disk: its WWID is {wwid}, not {wanted}"
             )));

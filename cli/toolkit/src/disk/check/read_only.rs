@@ -3,6 +3,7 @@
 use super::point::{Answer, Point};
 use crate::disk::session::Session;
 use quorum_arbiter::internal::exclusion::{WITNESS_ADVICE, is_known_to_ignore_reserve};
+use quorum_arbiter::internal::setup::WWID_CURE;
 use schemars::JsonSchema;
 use scsi::internal::admission::{Defect, arbitration_type, declared_defects};
 use scsi::reservation::{Capabilities, ReservationType, Support};
@@ -45,19 +46,7 @@ impl Aptpl {
 
 /// Returns the results of the tests that depend only on what the disk reports.
 pub(super) fn check_reported_support(session: &Session, can: &Capabilities) -> Vec<Point> {
-    let has_wwid = session.disk.identity.wwid.is_some();
-    let mut points = vec![
-        Point::new(
-            "wwid",
-            "the disk reports a world-wide name, which identifies it across hosts",
-            if has_wwid {
-                Answer::Passed
-            } else {
-                Answer::NotProven
-            },
-        ),
-        check_reservations(session, can),
-    ];
+    let mut points = vec![check_wwid(session), check_reservations(session, can)];
     if can.persistent == Support::Yes {
         let needed = arbitration_type(can, session.disk.paths.len());
         let defects = declared_defects(can, needed);
@@ -69,6 +58,16 @@ pub(super) fn check_reported_support(session: &Session, can: &Capabilities) -> V
         }
     }
     points
+}
+
+fn check_wwid(session: &Session) -> Point {
+    let claim = "the disk reports a world-wide name, which identifies it across hosts";
+    if session.disk.identity.wwid.is_some() {
+        return Point::new("wwid", claim, Answer::Passed);
+    }
+    Point::new("wwid", claim, Answer::NotProven).because(format!(
+        "it has none, so a cluster can use it only as its single quorum disk; {WWID_CURE}"
+    ))
 }
 
 fn check_reservations(session: &Session, can: &Capabilities) -> Point {

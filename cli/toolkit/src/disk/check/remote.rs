@@ -13,6 +13,8 @@ use crate::common::words::quoted;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::session::{DiskArg, Session};
 use crate::disk::{capacity, guard, list, opening};
+use quorum_arbiter::internal::setup::WWID_CURE;
+use scsi::disk::internal::has_name;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
@@ -31,6 +33,9 @@ const STREAM_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// The request timeout, as a multiple of the command timeout.
 const COMMANDS_PER_REQUEST: u32 = 32;
+
+/// What [`Open`] has in place of the WWID of a disk without one.
+const NO_WWID: &str = "none";
 
 /// The first request.
 #[derive(Serialize, Deserialize)]
@@ -71,21 +76,23 @@ impl Remote {
     ) -> Result<(Self, Description), Failure> {
         ssh::check_destination(destination)?;
         let session = &*local.session;
-        let Some(wwid) = session.disk.identity.wwid.clone() else {
+        // A URL is the same on every host, whereas the name of a device node differs.
+        let is_url = session.name().starts_with("iscsi:") || session.name().starts_with("emu:");
+        let name = name.or(is_url.then(|| session.name()));
+        let wwid = session.disk.identity.wwid.as_deref();
+        if name.is_none() && wwid.is_none() {
             return Err(Failure::new(
                 Exit::Unsupported,
                 format!(
-                    "{} has no WWID, so the other host cannot identify it",
+                    "{} has no WWID, so the other host cannot find it",
                     session.name()
                 ),
-                "configure a WWID on the target, or run the check without --with",
+                format!("name the disk on {destination} with --second, or {WWID_CURE}"),
             ));
-        };
-        // A URL is the same on every host, whereas the name of a device node differs.
-        let is_url = session.name().starts_with("iscsi:") || session.name().starts_with("emu:");
+        }
         let open = Open {
-            name: name.or(is_url.then(|| session.name())).map(str::to_owned),
-            wwid,
+            name: name.map(str::to_owned),
+            wwid: wwid.unwrap_or(NO_WWID).to_owned(),
             initiator: second::second_initiator_name(context),
             timeout: session.timeout(),
             lba: local.lba,
@@ -238,7 +245,7 @@ fn open_disk(open: &Open, context: &mut Context) -> Result<(Session, Description
     let mut names = match &open.name {
         Some(name) => vec![name.clone()],
         None => (list::whole_disks().into_iter())
-            .filter(|disk| disk.identity.wwid.as_ref() == Some(&open.wwid))
+            .filter(|disk| has_name(&disk.identity, &open.wwid))
             .map(|disk| disk.name)
             .collect(),
     };
@@ -257,8 +264,8 @@ fn open_disk(open: &Open, context: &mut Context) -> Result<(Session, Description
     let mut session = Session::open(&arg, context)?;
     session.probe_paths();
     capacity::fill_in_size(&mut session);
-    let wwid = session.disk.identity.wwid.as_deref().unwrap_or("none");
-    if wwid != open.wwid {
+    let wwid = session.disk.identity.wwid.as_deref().unwrap_or(NO_WWID);
+    if wwid != open.wwid && !has_name(&session.disk.identity, &open.wwid) {
         return Err(not_seen(format!(
             "{} is not the same disk: its WWID is {wwid}, not {}",
             arg.disk, open.wwid

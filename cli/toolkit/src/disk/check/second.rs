@@ -1,9 +1,13 @@
 //! The second nexus of a disk check. It accesses the same disk, acting as another host.
 
+use super::host::{Command, Host, LocalHost, Request, Status};
 use crate::common::Context;
-use crate::common::exit::Failure;
+use crate::common::exit::{Exit, Failure};
+use crate::disk::aptpl::Aptpl;
 use crate::disk::session::{DiskArg, Session};
+use crate::disk::temporary_key::unused_key;
 use quorum_arbiter::internal::exclusion::SECOND_NAME_SUFFIX;
+use scsi::disk::internal::is_same_unit;
 use scsi::reservation::NexusId;
 use scsi::wire::transport_id::TransportId;
 
@@ -31,11 +35,13 @@ pub(super) fn second_initiator_name(context: &Context) -> Option<String> {
     own.map(|own| format!("{own}{SECOND_NAME_SUFFIX}"))
 }
 
-/// Checks that both sessions reach the same disk through different nexuses.
+/// Checks that both sessions reach the same disk through different nexuses. For a disk without a
+/// WWID, [`prove_same_disk`] must follow.
 pub(super) fn validate_pair(first: &Session, second: &Session) -> Result<(), Failure> {
     let (ours, theirs) = (&first.disk.identity.wwid, &second.disk.identity.wwid);
     let name = second.name();
-    if ours.is_none() || ours != theirs {
+    let is_unnamed = ours.is_none() && theirs.is_none();
+    if !is_unnamed && !is_same_unit(&first.disk.identity, &second.disk.identity) {
         let text = |wwid: &Option<String>| wwid.clone().unwrap_or_else(|| "none".to_owned());
         return Err(Failure::usage(
             format!(
@@ -55,6 +61,45 @@ pub(super) fn validate_pair(first: &Session, second: &Session) -> Result<(), Fai
         ));
     }
     Ok(())
+}
+
+/// Shows that `second` reaches the disk of `first`, if that has no WWID. Only `first` changes
+/// anything: it registers a key, or else takes a SCSI-2 reservation, which `second` must notice.
+pub(super) fn prove_same_disk(
+    first: &mut LocalHost<'_>,
+    second: &mut dyn Host,
+    has_keys: bool,
+) -> Result<(), Failure> {
+    if first.session.disk.identity.wwid.is_some() {
+        return Ok(());
+    }
+    let (change, look, undo) = if has_keys {
+        let aptpl = Aptpl::preserving_current(first.session)?.bit;
+        let key = unused_key(&first.session.read()?.state);
+        let register = Command::register(None, Some(key), aptpl);
+        let undo = Request::Unregister { aptpl };
+        (register, Request::FindKey(key.get()), undo)
+    } else {
+        let undo = Request::Send(Command::Spc2Release);
+        (Command::Spc2Reserve, Request::Read, undo)
+    };
+    let changed = first.ask(&Request::Send(change)).status;
+    let seen = second.ask(&look).status;
+    first.ask(&undo);
+    let why = match (changed, seen) {
+        (Status::Done, Status::Done) if has_keys => return Ok(()),
+        (Status::Done, Status::Conflict(_)) if !has_keys => return Ok(()),
+        (Status::Done, Status::Done) => "its read succeeds despite a reservation".to_owned(),
+        (Status::Done, failed) | (failed, _) => failed.describe(),
+    };
+    Err(Failure::new(
+        Exit::NoSuch,
+        format!(
+            "{} has no WWID, and the second side does not seem to reach the same disk: {why}",
+            first.session.name()
+        ),
+        "select the same disk with --second",
+    ))
 }
 
 /// Returns whether both sessions have the same iSCSI initiator name. The Linux target identifies a

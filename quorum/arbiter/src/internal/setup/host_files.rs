@@ -1,6 +1,6 @@
 //! Chooses where an arbiter without a cluster keeps its locks and serial numbers.
 
-use super::{SetupError, unique_name};
+use super::{SetupError, name_in_files};
 use crate::arbiter::{Settings, runtime_dir, state_dir};
 use quorum_protocol::arbitration::Config;
 use scsi::disk::{AccessMethod, Disk};
@@ -19,7 +19,7 @@ pub fn settings(
     let (state_dir, runtime_dir) = directories(disk, simulated_host)?;
     Ok(Settings {
         config,
-        wwid: unique_name(disk),
+        wwid: name_in_files(disk, &runtime_dir),
         nexuses: Vec::new(),
         state_dir,
         runtime_dir,

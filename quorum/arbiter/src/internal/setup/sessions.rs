@@ -8,7 +8,7 @@
 //! | the WWID and the nexus | an arbiter of any version for this disk, whatever its portals |
 //! | the portal, the target and the nexus | one for another LUN, with the same `?session=` |
 
-use super::{OPEN_TIMEOUT, SetupError, unique_name};
+use super::{OPEN_TIMEOUT, SetupError, name_in_files};
 use crate::arbiter::LockError;
 use crate::arbiter::internal::NexusLocks;
 use crate::host::now;
@@ -29,7 +29,7 @@ impl SessionLocks {
     /// # Errors
     /// Fails if another arbiter on this host has the disk or one of the sessions.
     pub fn take(preview: &ArbiterPreview, runtime_dir: &Path) -> Result<Self, SetupError> {
-        let mut locks = NexusLocks::new(runtime_dir, &unique_name(&preview.disk));
+        let mut locks = NexusLocks::new(runtime_dir, &name_in_files(&preview.disk, runtime_dir));
         // The last threads of this process's previous arbiter may still be running.
         let deadline = now() + OPEN_TIMEOUT;
         // These come first, so that a refused start leaves no trace for `keep_former`.
@@ -53,7 +53,7 @@ impl SessionLocks {
         preview: &ArbiterPreview,
         runtime_dir: &Path,
     ) -> Result<Option<(Self, String)>, SetupError> {
-        let mut locks = NexusLocks::new(runtime_dir, &unique_name(&preview.disk));
+        let mut locks = NexusLocks::new(runtime_dir, &name_in_files(&preview.disk, runtime_dir));
         // An arbiter with the LUN's own session has locked both names.
         let had_former = |session: &PlannedSession| {
             let holder = former_nexus(session).and_then(|nexus| locks.last_holder(&nexus));

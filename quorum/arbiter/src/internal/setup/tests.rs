@@ -81,6 +81,32 @@ fn the_hosts_lock_excludes_a_second_contender() {
 }
 
 #[test]
+fn a_disk_that_gains_a_name_keeps_its_locks_and_passes_for_the_same() {
+    let dir = TestDir::new("setup-gain");
+    let contend = |expected, names: &[&str]| {
+        let edit = |disk: &mut Disk| {
+            disk.identity.wwid = Some(names[0].to_owned());
+            disk.identity.names = names.iter().map(ToString::to_string).collect();
+        };
+        let mut ready = prepare(&dir, Guards { expected, ..UNUSED }, edit).unwrap();
+        let times = Profile::Default.times(Mode::Persistent);
+        let config = Config::new(Mode::Persistent, "alpha", NodeNumber(1), times);
+        let settings = settings(ready.disk(), config, Some(dir.path())).unwrap();
+        let options = ContendOptions {
+            scheduling: Scheduling::Ordinary,
+            ..ContendOptions::default()
+        };
+        ready.contend(None, None, settings, options)
+    };
+    // Its escaped form is too long for a file name.
+    let t10 = format!("t10.ACME{}1", " ".repeat(60));
+    let _first = contend(ExpectedDisk::Any, &[&t10]).unwrap();
+    let refusal = contend(ExpectedDisk::UniqueName(&t10), &["naa.1", &t10]).unwrap_err();
+    assert!(matches!(refusal, StartError::Lock(LockError::Taken { .. })));
+    contend(ExpectedDisk::Any, &["naa.2", "t10.ACME 2"]).unwrap();
+}
+
+#[test]
 fn a_service_keeps_the_session_that_its_previous_version_had() {
     let dir = TestDir::new("setup-former");
     let lun = |number: u8| {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 /// wanted. Unlike the names of hardware ports, these come from files that an image passes on.
 pub fn kernel_initiators(is_wanted: impl Fn(&str) -> bool) -> BTreeSet<String> {
     let mut disks = Block::all();
-    disks.retain(|disk| disk.wwid().is_some_and(|wwid| is_wanted(&wwid)));
+    disks.retain(|disk| disk.names().iter().any(|name| is_wanted(name)));
     disks.iter().flat_map(initiators_of).collect()
 }
 

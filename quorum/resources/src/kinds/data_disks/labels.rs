@@ -29,7 +29,11 @@ pub(super) fn compare(members: &mut Members, source: &Source, recorded: &[Disk])
     });
     let labels = Vec::from_iter(read(&devices, tag).into_iter().filter_map(|(name, label)| {
         let block = Block::named(&name)?;
-        Some((own.contains(&block), block.disks().first()?.wwid()?, label))
+        let mut known = members.disks.iter().chain(recorded);
+        let disk = block.disks().pop_first()?;
+        let wwid = known.find(|one| disk.has_name(&one.wwid));
+        let wwid = wwid.map(|one| one.wwid.clone()).or_else(|| disk.wwid())?;
+        Some((own.contains(&block), wwid, label))
     }));
     let resolution = &mut members.resolution;
     let found = Vec::from_iter(labels.iter().filter(|(is_own, ..)| *is_own));

@@ -6,7 +6,9 @@ use super::{GroupFence, btrfs, geometry, is_unused, labels, luks, md, name_warni
 use crate::kinds::vm::Machine;
 use crate::kinds::{Place, Trouble, volume_group};
 use quorum_arbiter::block::mounts::Table;
-use quorum_core::resource::internal::{Disk, Mismatch, Resolution, Source, Traits, records_of};
+use quorum_core::resource::internal::{
+    Disk, Mismatch, Record, Resolution, Source, Traits, records_of,
+};
 use quorum_core::views::Views;
 use scsi::disk::{Usage, UsageKind};
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,7 +60,9 @@ pub fn members(
     before: Option<&Members>,
 ) -> Members {
     let recorded = recorded_disks(views, place, source);
-    let mut all = find(place, source, phase, before, &recorded).unwrap_or_else(|why| Members {
+    let is_known = |name: &str| Record::of(views, name).is_some() || is_quorum_disk(views, name);
+    let all = find(place, source, phase, before, &recorded, &is_known);
+    let mut all = all.unwrap_or_else(|why| Members {
         is_partial: true,
         error: Some(why.0),
         ..Members::default()
@@ -87,13 +91,20 @@ pub(super) fn recorded_disks(views: &Views, place: &Place, source: &Source) -> V
     records.map(|one| one.disk.clone()).collect()
 }
 
-/// Resolves a source, without comparing the result with the `recorded` disks.
+fn is_quorum_disk(views: &Views, name: &str) -> bool {
+    let (single, set) = (&views.cluster.disk, &views.cluster.disks);
+    single.as_deref() == Some(name) || set.iter().any(|set| set.place(name).is_some())
+}
+
+/// Resolves a source, without comparing the result with the `recorded` disks. A disk with several
+/// world-wide names gets one that `is_known`.
 pub(in crate::kinds) fn find(
     place: &Place,
     source: &Source,
     phase: Phase,
     before: Option<&Members>,
     recorded: &[Disk],
+    is_known: &dyn Fn(&str) -> bool,
 ) -> Result<Members, Trouble> {
     let devices = match source {
         Source::Device(name) => btrfs::devices(name, phase)?,
@@ -128,7 +139,7 @@ pub(in crate::kinds) fn find(
             let uuid = place.parameters.get("uuid").cloned().unwrap_or_default();
             volume_group::is_builtin(place).then_some(uuid)
         };
-        let wwids = found.add_device(name, source, devices.len() > 1);
+        let wwids = found.add_device(name, source, devices.len() > 1, is_known);
         if let Some(selector) = selector {
             for wwid in &wwids {
                 let selectors = &mut found.traits.entry(wwid.clone()).or_default().selectors;
@@ -190,7 +201,13 @@ impl Members {
     }
 
     /// Adds the disks below a device, and returns their WWIDs.
-    fn add_device(&mut self, name: &str, source: &Source, has_others: bool) -> Vec<String> {
+    fn add_device(
+        &mut self,
+        name: &str,
+        source: &Source,
+        has_others: bool,
+        is_known: &dyn Fn(&str) -> bool,
+    ) -> Vec<String> {
         let Some(block) = Block::named(name) else {
             if source.is_activated() && has_others {
                 self.is_partial = true;
@@ -200,7 +217,7 @@ impl Members {
         };
         let mut wwids = Vec::new();
         for below in block.disks() {
-            let disk = match below.wwid() {
+            let disk = match below.recorded_name(is_known) {
                 Some(wwid) => Ok(Disk {
                     wwid,
                     name: below.node(),

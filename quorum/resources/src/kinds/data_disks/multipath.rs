@@ -8,7 +8,7 @@ use scsi::disk::internal::{PathState, kernel_states};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 
-/// The paths of each disk, by WWID. It is valid until the next device event.
+/// The paths of each disk, under each of its names. It is valid until the next device event.
 #[derive(Debug, Default)]
 pub struct PathTable(BTreeMap<String, Vec<Block>>);
 
@@ -18,11 +18,11 @@ impl PathTable {
     pub fn read(failed: &BTreeSet<String>) -> Self {
         let mut table = Self::default();
         for path in Block::all().into_iter().filter(|one| !one.is_multipath()) {
-            if let Some(wwid) = path.wwid()
-                && (failed.is_empty()
-                    || !failed.contains(&path.clone().with_all_paths().read("dm/name")))
-            {
-                table.0.entry(wwid).or_default().push(path);
+            let map = || path.clone().with_all_paths().read("dm/name");
+            if failed.is_empty() || !failed.contains(&map()) {
+                for name in path.names() {
+                    table.0.entry(name).or_default().push(path.clone());
+                }
             }
         }
         table

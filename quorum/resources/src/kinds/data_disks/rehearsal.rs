@@ -111,7 +111,9 @@ fn check_device(of: &Rehearsal<'_>, disk: &Disk) -> Result<(), Finding> {
     let opened = scsi::disk::open(&disk.name, &Options::default());
     let opened = opened.map_err(|why| Finding::Doubt(why.to_string()))?;
     let Disk { name, wwid, .. } = disk;
-    if let Some(other) = opened.identity.wwid.as_ref().filter(|own| *own != wwid) {
+    if let Some(other) = &opened.identity.wwid
+        && !scsi::disk::internal::has_name(&opened.identity, wwid)
+    {
         return Err(Finding::WrongDisk(format!(
             "{name} is now the disk {other} instead of {wwid}; correct the LUN mapping"
         )));

@@ -2,6 +2,7 @@
 
 use quorum_arbiter::block::mounts::Table;
 use quorum_core::resource::internal::Disk;
+use scsi::wire::vpd::DeviceIdentification;
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
@@ -38,7 +39,7 @@ impl Block {
 
     /// Finds a disk, whose name may be outdated or another node's.
     pub(in crate::kinds) fn of(disk: &Disk) -> Option<Self> {
-        let is_it = |block: &Self| block.wwid().as_ref() == Some(&disk.wwid);
+        let is_it = |block: &Self| block.has_name(&disk.wwid);
         let named = Self::named(&disk.name).filter(is_it);
         named
             .or_else(|| Self::all().into_iter().find(is_it))
@@ -103,6 +104,35 @@ impl Block {
             .into_iter()
             .map(|name| self.read(name));
         names.find(|name| !name.is_empty() && self.read("hidden") != "1")
+    }
+
+    /// Returns all of the disk's world-wide names, beginning with its WWID.
+    pub(in crate::kinds) fn names(&self) -> Vec<String> {
+        let mut names = Vec::from_iter(self.wwid());
+        let others = if self.is_multipath() {
+            self.slaves().iter().flat_map(Self::names).collect()
+        } else {
+            let page = fs::read(self.0.join("device/vpd_pg83")).unwrap_or_default();
+            let page = DeviceIdentification::parse(&page);
+            page.unwrap_or_default().names()
+        };
+        for name in others {
+            if !names.contains(&name) {
+                names.push(name);
+            }
+        }
+        names
+    }
+
+    pub(in crate::kinds) fn has_name(&self, name: &str) -> bool {
+        self.wwid().as_deref() == Some(name) || self.names().iter().any(|one| one == name)
+    }
+
+    /// Returns the disk's WWID, or its earlier one if it has gained that since it was recorded.
+    pub(super) fn recorded_name(&self, is_recorded: impl Fn(&str) -> bool) -> Option<String> {
+        let names = self.names();
+        let recorded = names.iter().find(|name| is_recorded(name));
+        recorded.or(names.first()).cloned()
     }
 
     /// Returns the multipath device of which this is a path, or else this device.
@@ -185,6 +215,23 @@ mod tests {
     use super::Block;
     use std::fs::{create_dir_all, remove_dir_all, write};
     use std::os::unix::fs::symlink;
+
+    #[test]
+    fn a_disk_that_gains_a_name_keeps_the_recorded_one() {
+        const BEFORE: &str = "t10.ACME    1234";
+        const AFTER: &str = "naa.5555555555555555";
+        let top = std::env::temp_dir().join(format!("quorum-names-{}", std::process::id()));
+        let (t10, naa) = (b"\x02\x01\0\x0cACME    1234", b"\x01\x03\0\x08UUUUUUUU");
+        let page = [&b"\0\x83\0\x1c"[..], t10, naa].concat();
+        create_dir_all(top.join("device")).unwrap();
+        write(top.join("device/vpd_pg83"), page).unwrap();
+        write(top.join("device/wwid"), AFTER).unwrap();
+        let disk = Block::at(top.clone());
+        assert!(disk.has_name(BEFORE) && disk.has_name(AFTER) && !disk.has_name("naa.1"));
+        assert_eq!(disk.recorded_name(|name| name == BEFORE).unwrap(), BEFORE);
+        assert_eq!(disk.recorded_name(|_| false).unwrap(), AFTER);
+        remove_dir_all(&top).unwrap();
+    }
 
     #[test]
     fn every_lun_below_an_encrypted_volume_is_found_once() {

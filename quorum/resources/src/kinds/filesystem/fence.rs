@@ -27,6 +27,7 @@ use super::key::{Assignment, Relation};
 use super::opened::{OpenDisk, cannot_fence_error, describe_answer};
 use crate::kinds::data_disks::stack::Block;
 use scsi::disk::internal::foreign_paths;
+use scsi::disk::internal::has_name;
 use scsi::disk::{Path, UsageKind};
 use scsi::internal::admission::{self, Defect, UntestedPath};
 use scsi::internal::busy;
@@ -216,15 +217,15 @@ impl Fence {
     /// Fails if the device reports another WWID than the log, or else than the kernel.
     fn check_identity(&self, opened: &OpenDisk) -> Outcome {
         let cached = || Block::named(&opened.disk.name)?.wwid();
-        match (
-            &opened.disk.identity.wwid,
-            self.wwid.clone().or_else(cached),
-        ) {
-            (Some(found), Some(expected)) if *found != expected => Err(Trouble(format!(
-                "{} now leads to a different disk, {found} instead of {expected}; restore the LUN \
+        let identity = &opened.disk.identity;
+        match (&identity.wwid, self.wwid.clone().or_else(cached)) {
+            (Some(found), Some(expected)) if !has_name(identity, &expected) => {
+                Err(Trouble(format!(
+                    "{} now leads to a different disk, {found} instead of {expected}; restore the LUN \
                  mapping on the array",
-                self.disk
-            ))),
+                    self.disk
+                )))
+            }
             _ => Ok(()),
         }
     }

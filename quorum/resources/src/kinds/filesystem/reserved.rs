@@ -66,9 +66,12 @@ impl ReservedDisk {
         }
     }
 
-    /// The world-wide name of a disk, or of the disk that a partition is on.
-    pub(in crate::kinds) fn wwid(disk: &str, timeout: Duration) -> Option<String> {
-        OpenDisk::open(disk, timeout).ok()?.disk.identity.wwid
+    /// The identity of a disk, or of the disk that a partition is on.
+    pub(in crate::kinds) fn identity(
+        disk: &str,
+        timeout: Duration,
+    ) -> Option<scsi::disk::Identity> {
+        Some(OpenDisk::open(disk, timeout).ok()?.disk.identity.clone())
     }
 
     /// Reserves the disk, and aborts outstanding writes from the group's earlier assignments.

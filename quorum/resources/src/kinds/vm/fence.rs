@@ -17,6 +17,7 @@ use crate::kinds::data_disks::{Phase, members};
 use crate::kinds::filesystem::{ReservationSupport, ReservedDisk};
 use crate::kinds::{Outcome, Trouble};
 use quorum_core::resource::internal::{Disk, Source};
+use scsi::disk::internal::{has_name, is_same_unit};
 use std::fs::{canonicalize, metadata, read_dir, read_to_string};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -50,22 +51,19 @@ pub struct ClaimedDisks {
 impl ClaimedDisks {
     /// Rejects an image or disk that the cluster already uses, even under another name.
     pub(super) fn check(&self, name: &str, is_device: bool) -> Outcome {
-        let wwid = |name: &str| {
-            is_device
-                .then(|| ReservedDisk::wwid(name, COMMAND_TIMEOUT))
-                .flatten()
+        let identity = |name: &str| {
+            let found = is_device.then(|| ReservedDisk::identity(name, COMMAND_TIMEOUT));
+            found.flatten().unwrap_or_default()
         };
-        let own = wwid(name);
-        if own
-            .as_ref()
-            .is_some_and(|own| self.quorum_disks.contains(own))
-        {
+        let own = identity(name);
+        if self.quorum_disks.iter().any(|wwid| has_name(&own, wwid)) {
             return Err(Trouble(format!("{name} is a quorum disk")));
         }
         let real = |name: &str| canonicalize(name).unwrap_or_else(|_| name.into());
         let mut others = self.of_groups.iter();
-        let is_same =
-            |other: &str| real(other) == real(name) || own.is_some() && wwid(other) == own;
+        let is_same = |other: &str| {
+            real(other) == real(name) || own.wwid.is_some() && is_same_unit(&identity(other), &own)
+        };
         match others.find(|(other, _)| is_same(other)) {
             Some((_, group)) => Err(Trouble(format!("{name} belongs to the group {group}"))),
             None => Ok(()),
@@ -168,7 +166,11 @@ impl Machine {
             return Ok(());
         }
         let source = Source::Listed(device.to_owned());
-        let found = members::find(place, &source, Phase::Running, None, &[])?;
+        let is_held = |wwid: &str| {
+            holdings_at(place)
+                .is_some_and(|held| held.disks_of(&place.resource).any(|one| one.wwid == wwid))
+        };
+        let found = members::find(place, &source, Phase::Running, None, &[], &is_held)?;
         if found.named.is_empty() {
             // This fails with advice. The disks below a volume are reserved only if `fence` says so.
             return ReservedDisk::new(place, device, COMMAND_TIMEOUT)?.verify();
@@ -180,11 +182,10 @@ impl Machine {
             notes.record_requested_disks(&place.assignment, &requested)?;
             timeout = HOT_PLUG_TIMEOUT;
         }
+        // The service may take the disk under a name that it was recorded with earlier.
         let is_taken = |disk: &Disk| {
-            holdings_at(place).is_some_and(|held| {
-                held.disks_of(&place.resource)
-                    .any(|one| one.wwid == disk.wwid)
-            })
+            is_held(&disk.wwid)
+                || Block::of(disk).is_some_and(|block| block.names().iter().any(|one| is_held(one)))
         };
         if wait(timeout, || found.disks.iter().all(is_taken)) {
             return Ok(());

@@ -502,7 +502,9 @@ mod tests {
             is_at_rest: true,
             claimed: ClaimedDisks {
                 quorum_disks: vec![
-                    ReservedDisk::wwid(&lun("spare", "b"), COMMAND_TIMEOUT).unwrap(),
+                    ReservedDisk::identity(&lun("spare", "b"), COMMAND_TIMEOUT)
+                        .and_then(|it| it.wwid)
+                        .unwrap(),
                 ],
                 of_groups: vec![(lun("stopped", "b"), "db".into())],
             },

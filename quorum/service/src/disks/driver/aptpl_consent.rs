@@ -27,18 +27,23 @@ impl AptplConsent {
         }
     }
 
+    /// Returns whether the disk is accepted. `recorded` is the name under which the cluster has
+    /// recorded a disk without a WWID.
     pub(super) fn covers(
         &mut self,
         disk: &Disk,
+        recorded: Option<&String>,
         read_log: impl FnOnce() -> Option<LogState>,
     ) -> bool {
         let wwid = disk.identity.wwid.as_ref().unwrap_or(&disk.name);
+        let names = Vec::from_iter(disk.identity.names.iter().chain([wwid]).chain(recorded));
+        let is_in = |wwids: &BTreeSet<String>| names.iter().any(|name| wwids.contains(*name));
         if self.was_refused
-            && !self.wwids.contains(wwid)
+            && !is_in(&self.wwids)
             && let Some(log) = read_log()
         {
             self.add(&log.database.views().cluster.no_aptpl_disks);
         }
-        self.wwids.contains(wwid)
+        is_in(&self.wwids)
     }
 }

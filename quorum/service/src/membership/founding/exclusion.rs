@@ -9,7 +9,7 @@ use quorum_arbiter::internal::exclusion::{
 use quorum_arbiter::internal::setup::OPEN_TIMEOUT;
 use quorum_core::arbitration::Mode;
 use quorum_net::seat::Seat;
-use scsi::disk::internal::open_promptly;
+use scsi::disk::internal::{has_name, open_promptly};
 use scsi::disk::{Disk, Options};
 
 /// Reserves the disk of a new log, and tests that it refuses a second initiator.
@@ -50,7 +50,7 @@ fn require(
     test: impl FnOnce(Disk) -> Exclusion,
 ) -> Result<(), FoundingError> {
     let verdict = match open(node, name, node.initiator.as_deref()) {
-        Ok(disk) if disk.identity.wwid.as_deref().unwrap_or(&disk.name) == wwid => test(disk),
+        Ok(disk) if has_name(&disk.identity, wwid) || disk.name == wwid => test(disk),
         Ok(_) => Exclusion::Unproven("the name leads to another disk".to_owned()),
         Err(why) => Exclusion::Unproven(why),
     };

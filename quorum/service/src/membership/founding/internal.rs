@@ -1,15 +1,20 @@
 //! Options of founding and recovery that only `qctl` uses. They may change in any release.
 
 pub use super::disk::new_log_bytes;
+pub use crate::disks::driver::recognition::is_wwid;
 pub use crate::membership::profile::profile_in_force;
 pub use quorum_net::seat::profile_of;
 
 use super::{Founding, FoundingError, LocalNode, LogOnDisk, Recovery};
+use crate::disks::driver::recognition::check_log_name;
 use quorum_arbiter::host::node_files::Places;
-use quorum_core::arbitration::Mode;
+use quorum_arbiter::internal::setup::OPEN_TIMEOUT;
+use quorum_arbiter::lun::Lun;
+use quorum_core::arbitration::{Mode, log_name_with_id};
 use quorum_core::times::internal::Profile;
 use quorum_core::views::Cluster;
 use quorum_net::seat::Seat;
+use scsi::disk::Disk;
 
 /// Like [`Founding::new`], for any profile.
 ///
@@ -68,4 +73,19 @@ pub fn running_peer(recovery: &Recovery) -> std::io::Result<Option<String>> {
 pub fn present_key(config: &std::path::Path) -> Option<String> {
     let identity = quorum_net::identity::Identity::open(config).ok()??;
     Some(identity.fingerprint().to_string())
+}
+
+/// Checks that the disk holds the log of the cluster in `seat`.
+///
+/// # Errors
+/// Returns why it does not, or why that is unknown.
+pub fn check_cluster_log(mut disk: Disk, seat: &Seat) -> Result<(), String> {
+    let (id, mode) = (seat.id().zip(seat.mode())).ok_or("the membership record is invalid")?;
+    let lun = Lun::on_disk(&mut disk, OPEN_TIMEOUT).and_then(|whole| match seat.log_bytes {
+        Some((from, end)) => whole.part(from..end),
+        None => Ok(whole),
+    });
+    let lun = lun.map_err(|why| format!("{}: {why}", disk.name))?;
+    let log_name = log_name_with_id(&seat.name, u128::from_be_bytes(id.0));
+    check_log_name(&disk.name, &lun, &log_name, mode)
 }

@@ -160,7 +160,7 @@ impl Recovery {
         disk: Disk,
         progress: &mut dyn FnMut(u64, u64),
     ) -> Result<LogOnDisk, DiskError> {
-        let range = self.former_log_range(disk.identity.wwid.as_deref());
+        let range = self.former_log_range(&disk.identity);
         let former_bytes = range.map_or(0, |(from, end)| end.saturating_sub(from));
         super::disk::write_log(
             disk,
@@ -178,9 +178,10 @@ impl Recovery {
         self.replica.fits_on(&place)
     }
 
-    /// Returns where the log was on the disk `wwid`, or on the last quorum disk if that one is new.
-    fn former_log_range(&self, wwid: Option<&str>) -> Option<(u64, u64)> {
-        if wwid.is_some() && wwid == self.seat.wwid.as_deref() {
+    /// Returns where the log was on this disk, or on the last quorum disk if this one is new.
+    fn former_log_range(&self, disk: &scsi::disk::Identity) -> Option<(u64, u64)> {
+        let is_it = |wwid: &String| scsi::disk::internal::has_name(disk, wwid);
+        if self.seat.wwid.as_ref().is_some_and(is_it) {
             return self.seat.log_bytes;
         }
         // The membership record may predate a move to another disk or to a set.
@@ -191,7 +192,7 @@ impl Recovery {
         };
         places
             .iter()
-            .find(|place| Some(place.wwid.as_str()) == wwid)
+            .find(|place| is_it(&place.wwid))
             .or_else(|| places.first())
             .map_or(self.seat.log_bytes, |place| place.log_bytes)
     }

@@ -6,7 +6,7 @@ use super::verdict::Verdict;
 use crate::base::conditions::reported::quorum_disk::Symptom;
 use crate::base::evidence::Evidence;
 use crate::base::schedule::{Results, Wait};
-use crate::disks::Finder;
+use crate::disks::{Finder, is_wwid};
 use quorum_core::Instant;
 use quorum_core::views::DiskPlace;
 use scsi::disk::Options;
@@ -157,7 +157,8 @@ impl Prober {
             return Some(());
         }
         (self.probe, self.names) = (None, Vec::new());
-        if !names.iter().any(|(_, is_supported)| *is_supported) {
+        // Only a WWID shows which paths belong to the disk.
+        if !is_wwid(&place.wwid) || !names.iter().any(|(_, is_supported)| *is_supported) {
             return Some(());
         }
         let (name, seat) = (finder.identify(place).ok()?, finder.seat_disk());

@@ -202,7 +202,10 @@ impl SpeedProbe {
 /// Returns the round trip on the disk's fastest path, or `None` if it does not respond.
 fn measure(finder: &Finder, place: &DiskPlace) -> Option<Duration> {
     let open = |name: &String| open_disk(&finder.seat_at(name, place), Purpose::Verb, TIMEOUT).ok();
-    let is_meant = |disk: &Disk| disk.identity.wwid.as_ref() == Some(&place.wwid);
+    let is_meant = |disk: &Disk| {
+        scsi::disk::internal::has_name(&disk.identity, &place.wwid)
+            || !crate::disks::is_wwid(&place.wwid)
+    };
     let mut disk = finder
         .names(place)
         .ok()?
