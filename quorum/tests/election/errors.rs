@@ -1,12 +1,12 @@
 //! What the documents of an election's errors promise, unless another test shows it.
 
-use super::{Count, add, block_on, failure, node, ok, raw};
+use super::{Count, TIMEOUT, add, block_on, failure, node, ok, raw};
 use qlog::Storage;
 use quorum::election::{Election, ErrorKind, Rejection, State, StateError};
 use quorum::testing::Disk;
 use std::error::Error as _;
 use std::sync::mpsc::channel;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 #[test]
 fn refused_commits_are_not_stored_and_say_whether_to_try_again() {
@@ -104,6 +104,29 @@ fn unreachable_disk_is_transient_and_a_damaged_log_is_not() {
         (ErrorKind::BadLog, false)
     );
     assert!(error.to_string().contains("qctl log verify"), "{error}");
+}
+
+#[test]
+fn node_without_a_state_fails_a_read_during_an_outage_and_keeps_read_at_waiting() {
+    let disk = Disk::new().unwrap();
+    let leader = ok(node(&disk, 1).campaign());
+    let follower = disk.election(2).open::<Count<b'-'>>().unwrap();
+    ok(add(&leader));
+    // A failed replay discards the state and the place in the log, as if it had never been read.
+    assert_eq!(failure(follower.read_at(1, |_| ())), ErrorKind::BadLog);
+
+    disk.cut(2, 0);
+    let began = Instant::now();
+    while failure(follower.read(|_| ())) == ErrorKind::BadLog {
+        assert!(began.elapsed() < TIMEOUT);
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    let mut awaited = follower.read_at(0, |_| ());
+    // Requests are evaluated in order, so this reply also shows that `awaited` was evaluated.
+    assert_eq!(failure(follower.read(|_| ())), ErrorKind::Unavailable);
+    assert!(awaited.wait_timeout(Duration::ZERO).is_none());
+    disk.repair(2);
+    assert_eq!(failure(awaited), ErrorKind::BadLog);
 }
 
 #[test]
