@@ -39,6 +39,27 @@ fn again_follows_a_loss_but_not_a_stop_request() {
 }
 
 #[test]
+fn again_warns_of_a_log_that_was_restored_between_two_terms() {
+    retry_if_late(|| {
+        let world = World::new();
+        let log = world.file("log");
+        let mut create = qctl();
+        create.args(["log", "create", "--size=4MiB", "--cluster=qctl"]);
+        assert!(create.arg(&log).output().unwrap().status.success());
+        let backup = world.file("backup");
+        std::fs::copy(&log, &backup).unwrap();
+        let option = format!("--log={}", log.display());
+        let mut owner = world.start(1, &["--again", &option], SLEEP);
+        next_command(&mut owner);
+        std::fs::rename(&backup, &log).unwrap();
+        depose_owner(&world);
+        next_command(&mut owner);
+        let printed = format!("{:?}", owner.seen);
+        assert!(printed.contains("replaced by an older one"), "{printed}");
+    });
+}
+
+#[test]
 fn commands_own_exit_is_final_even_with_the_code_of_a_loss() {
     retry_if_late(|| {
         let world = World::new();

@@ -12,8 +12,17 @@ pub(super) fn advice(disk: &str, content: Content) -> String {
     let zero = |device: &str| {
         format!("dd if=/dev/zero of={device} bs=1M count={SEARCHED_MIB} conv=notrunc,fsync")
     };
+    let has_no_device = is_unit_name(Path::new(disk));
     let (what, command) = match content.partition {
-        _ if is_unit_name(Path::new(disk)) => (
+        // A log would overwrite the other partitions too.
+        Some(number) if has_no_device => (
+            format!(
+                "attach the disk to a host, as with iscsiadm, and zero the start of partition \
+                 {number} there"
+            ),
+            zero("PARTITION"),
+        ),
+        None if has_no_device => (
             "overwrite the whole disk with an empty log".to_owned(),
             format!("qctl log create {name} --yes --accept-shared-content"),
         ),
@@ -33,8 +42,28 @@ pub(super) fn advice(disk: &str, content: Content) -> String {
 mod tests {
     use super::advice;
     use qlog::storage::FileStorage;
-    use quorum_arbiter::internal::classify::Contents;
+    use quorum_arbiter::internal::classify::{Content, Contents};
     use std::os::unix::fs::FileExt as _;
+
+    #[test]
+    fn command_for_a_partition_spares_the_rest_of_the_disk() {
+        let content = Content {
+            what: "an SBD device",
+            partition: Some(2),
+            is_shared: true,
+        };
+        for disk in [
+            "iscsi://192.0.2.7/iqn.2026-01.com.example:old/0",
+            "/dev/sdx",
+        ] {
+            let advice = advice(disk, content);
+            assert!(advice.contains("partition 2"), "{advice}");
+            assert!(
+                advice.contains("\ndd if=/dev/zero of=PARTITION "),
+                "{advice}"
+            );
+        }
+    }
 
     #[test]
     fn command_for_a_device_erases_every_lease_that_is_searched_for() {

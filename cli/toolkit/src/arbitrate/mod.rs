@@ -18,6 +18,7 @@
 
 mod again;
 mod command_record;
+mod epochs;
 mod erasing;
 mod event_text;
 mod events;

@@ -26,7 +26,6 @@
 mod actions;
 mod closed;
 mod command;
-mod epochs;
 mod freeze;
 mod hand_over;
 mod start;
@@ -37,6 +36,7 @@ pub(super) use start::{block_signals, failure_from_start_error};
 use super::Args;
 use super::again::{self, Attempt};
 use super::command_record::CommandRecordFile;
+use super::epochs;
 use super::event_text;
 use super::live_status::LiveStatus;
 use super::outcome::FinalState;

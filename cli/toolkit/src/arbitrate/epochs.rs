@@ -2,12 +2,22 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The epoch of this process's last claim, or 0. It outlives the sessions of `--again`.
+/// The epoch of this attempt's last claim, or 0.
 static LAST_CLAIMED: AtomicU64 = AtomicU64::new(0);
+
+/// Returns the epoch of the last claim in this or an earlier attempt of `--again`, or 0.
+pub(super) fn last_claimed() -> u64 {
+    match LAST_CLAIMED.load(Ordering::Relaxed) {
+        0 => super::again::known_epoch(),
+        epoch => epoch,
+    }
+}
 
 /// Records a claim of `epoch`. Returns a warning if the log has lost this process's last claim.
 pub(super) fn record_claim(epoch: u64) -> Option<String> {
-    rollback_warning(LAST_CLAIMED.swap(epoch, Ordering::Relaxed), epoch)
+    let last = last_claimed();
+    LAST_CLAIMED.store(epoch, Ordering::Relaxed);
+    rollback_warning(last, epoch)
 }
 
 fn rollback_warning(last: u64, epoch: u64) -> Option<String> {
