@@ -114,6 +114,8 @@ fn every_documented_request_is_understood_and_answered_as_described() {
                     std::fs::write(&device, "0").unwrap();
                     body["device"] = format!("emu:{}", device.display()).into();
                 }
+                // A cluster of one node has no peer to look for, so nothing is sent there.
+                "/v1/cluster/peer" => body["address"] = "127.0.0.1:1".into(),
                 "/v1/cluster/seat" => {
                     let seat = std::fs::read(world.file("a").join("state/seat.json")).unwrap();
                     body["seat"] = serde_json::from_slice(&seat).unwrap();
