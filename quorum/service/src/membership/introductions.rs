@@ -60,6 +60,13 @@ impl Links {
 
     /// Handles a request that names a peer's address. A handshake shows which node is there.
     pub(crate) fn find_peer(&self, cx: &Context, ask: Ask, address: SocketAddr) {
+        if cx.node.views().nodes.len() == 1 {
+            let what = format!("{} has no other node", cx.seat.name);
+            let next = "start this node without --peer";
+            ask.reply
+                .fail(Problem::new(Exit::NoSuch.code(), what, next));
+            return;
+        }
         let at_address = |peer: &Peer| Peer {
             fingerprint: peer.fingerprint,
             addresses: vec![address],
