@@ -344,5 +344,12 @@ fn node_or_local(node: Option<String>, host: &Host) -> Result<String, Failure> {
     if let Some(node) = node {
         return Ok(node);
     }
-    Ok(host.status()?.seen_by)
+    // A machine that its replica no longer lists has a name only in its membership record.
+    let name = host.status()?.seen_by;
+    if name.is_empty()
+        && let Some(seat) = local_seat::read_seat(host)?
+    {
+        return Ok(seat.own_name);
+    }
+    Ok(name)
 }

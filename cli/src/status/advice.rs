@@ -5,7 +5,7 @@ use super::findings::Findings;
 use super::network_advice;
 use super::profile_advice;
 use super::quorum_advice::{self, is_unexpectedly_offline};
-use quorum::service::node::{Condition, Group, Status};
+use quorum::service::node::{Condition, Group, NodeStatus, Status};
 use quorum::service::requests::{RollState, RollStatus};
 use quorum_core::internal::Kind;
 use quorum_core::views::configured_name;
@@ -42,7 +42,8 @@ pub(super) fn next_steps(
     }
     let mut conditions = findings.conditions.iter().flatten();
     if let Some(step) = conditions.find_map(|one| shut_out_step(status, one)) {
-        return vec![step];
+        let stay_out = "if it is to stay out instead: qctl node leave && systemctl disable qctl";
+        return vec![step, stay_out.to_owned()];
     }
     let own = status.nodes.iter().find(|node| node.name == status.seen_by);
     if status.owner.is_none() && own.is_some_and(|own| own.leaving) {
@@ -149,6 +150,7 @@ pub(super) fn next_steps(
             "qctl why {name}   (shows why no other node can run it)"
         ));
     }
+    steps.extend(unstable_owner_step(status, findings));
     steps.extend(network_advice::steps(findings));
     steps.extend(certificate_step(findings));
     if steps.is_empty() {
@@ -157,7 +159,16 @@ pub(super) fn next_steps(
     steps
 }
 
-/// Returns the only next step if `condition` says that this machine is evicted or rejected.
+/// Returns a step if the owner keeps losing the disk. It wins it back before any challenger can.
+fn unstable_owner_step(status: &Status, findings: &Findings) -> Option<String> {
+    let owner = status.owner.as_ref()?;
+    let is_successor = |node: &NodeStatus| node.name != *owner && node.state == "online";
+    (findings.has(Kind::OwnerUnstable, owner) && status.nodes.iter().any(is_successor)).then(|| {
+        format!("qctl why disk   (on {owner}). To let another node own it: qctl node pause {owner}")
+    })
+}
+
+/// Returns the step for rejoining if `condition` says that this machine is evicted or rejected.
 pub(crate) fn shut_out_step(status: &Status, condition: &Condition) -> Option<String> {
     const REJOIN: &str = "run qctl cluster invite on a node, then qctl cluster join here";
     if condition
@@ -408,6 +419,19 @@ mod tests {
         let steps = steps_for(reply).join("\n");
         assert!(steps.starts_with("run qctl status on b"), "{steps}");
         assert!(!steps.contains("recover"), "{steps}");
+    }
+
+    #[test]
+    fn an_owner_that_keeps_losing_the_disk_is_paused_if_it_has_a_successor() {
+        for (state_of_b, expected) in [("online", true), ("offline", false)] {
+            let nodes = [node("a", "online", false), node("b", state_of_b, false)];
+            let mut reply = json!(status(Some("a"), &["?"], &nodes, &[]));
+            reply["conditions"] = json!([{ "kind": "owner-unstable", "subject_type": "node",
+                "subject": "a", "status": "unknown", "severity": "degraded", "since": "",
+                "text": "?", "details": {} }]);
+            let steps = steps_for(reply).join("\n");
+            assert_eq!(steps.contains("qctl node pause a"), expected, "{steps}");
+        }
     }
 
     #[test]

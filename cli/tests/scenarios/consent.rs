@@ -149,6 +149,53 @@ fn a_rejection_forbids_a_recovery_but_deletes_no_secret() {
     wait_for_only_value(&world, "b", "hunter-1");
 }
 
+/// Evicts `b` while its service is down, and its group is frozen with a secret.
+fn evict_unnoticed() -> World {
+    let world = World::cluster(&["a", "b"]);
+    set(&world, "a", "db", "hunter-1").done();
+    wait_for_only_value(&world, "b", "hunter-1");
+    let create = "group create job --prefer b --secret db -- sleep 1000";
+    world.run_line("a", create).done();
+    world.until_stored("b");
+    world.kill_service("b");
+    wait_for_status(&world, "a", "b is offline");
+    world.run_line("a", "node evict b --yes").done();
+    world
+}
+
+fn leave_as_advised(world: &World) {
+    wait_for_status(world, "b", "qctl node leave");
+    assert_eq!(world.run_line("b", "node leave").done()["changed"], true);
+    until("the delivered secret to be deleted", || {
+        files_with(&world.file("b/run"), "hunter-1")
+            .is_empty()
+            .then_some(())
+    });
+    assert!(world.file("b/state/seat.json").exists());
+}
+
+#[test]
+fn a_rejected_node_leaves_as_advised_and_keeps_only_its_stored_secret() {
+    let mut world = evict_unnoticed();
+    let _address = world.stop_disk();
+    let _service = world.serve("b");
+    wait_for_status(&world, "b", "a is running but rejects this machine");
+    for line in ["node leave a", "node leave --dry-run"] {
+        world.run_line("b", line).refused(107, "no longer a node");
+    }
+    assert_eq!(files_with(&world.file("b/run"), "hunter-1").len(), 1);
+    leave_as_advised(&world);
+    wait_for_only_value(&world, "b", "hunter-1");
+}
+
+#[test]
+fn a_node_that_the_log_no_longer_lists_leaves_as_advised() {
+    let world = evict_unnoticed();
+    let _service = world.serve("b");
+    wait_for_status(&world, "b", "this machine was evicted");
+    leave_as_advised(&world);
+}
+
 #[test]
 fn a_running_peer_forbids_a_recovery_on_a_stopped_node() {
     let world = World::cluster(&["a", "b"]);

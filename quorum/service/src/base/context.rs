@@ -33,6 +33,8 @@ pub(crate) struct Context {
     pub(crate) unsent: UnsentMessages,
     /// The nodes that have replied that this node is not in their cluster.
     pub(crate) refused_by: super::refusals::Refusals,
+    /// Whether the operator has made this machine leave while it was shut out. A lease ends that.
+    pub(crate) has_left_alone: bool,
     pub(crate) exit: Exit,
     pub(crate) changes: crate::base::changes::Changes,
     pub(crate) secrets: crate::base::secrets::Holdings,

@@ -21,6 +21,12 @@ impl Context {
         self.is_unlisted() || self.refused_by.any_confirmed() && self.is_seeking()
     }
 
+    /// Returns whether this machine gives its units and delivered secrets up once its groups have
+    /// stopped. A rejection is not enough: a peer with an outdated replica also rejects a member.
+    pub(crate) fn is_out(&self) -> bool {
+        self.node.has_left() || self.is_unlisted() || self.has_left_alone
+    }
+
     pub(crate) fn is_seeking(&self) -> bool {
         self.node.role(now()) == Role::Seeking
     }

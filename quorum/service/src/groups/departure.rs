@@ -15,10 +15,11 @@ impl Part for Departure {
     type Uses<'a> = Option<&'a mut Adoption>;
 
     fn handle(&mut self, cx: &mut Context, adoption: Self::Uses<'_>, wait: &mut Wait<'_>) {
-        // A rejection is not enough. A peer with an outdated replica also rejects a member.
-        let is_out = cx.node.has_left() || cx.is_unlisted();
+        cx.has_left_alone &= cx.is_seeking();
+        let is_out = cx.is_out();
         // An evicted node gets no lease again, so its groups would stay frozen for ever.
-        let is_final = has_applied_eviction(&cx.node) && cx.is_seeking();
+        let is_final = has_applied_eviction(&cx.node) && cx.is_seeking() || cx.has_left_alone;
+        self.has_ended_groups &= is_final;
         if is_final && cx.runs_groups() && !std::mem::replace(&mut self.has_ended_groups, true) {
             cx.node.end_groups(clock());
             cx.changed |= Topics::INPUT;

@@ -4,12 +4,15 @@
 //! Only secrets are deleted. The state files are renamed, and the serial numbers of the machine's
 //! keys stay in effect.
 
-use crate::base::client::Ask;
+use super::shutdown;
+use crate::base::client::{Ask, is_validation_only};
+use crate::base::schedule::Topics;
 use crate::base::{Context, clock, store};
 use crate::disks::Disks;
 use quorum_api::admin::Problem;
+use quorum_api::documents::Changed;
 use quorum_api::exit::Exit;
-use quorum_api::requests::{Forgotten, ReturnToCluster, Returned};
+use quorum_api::requests::{Forgotten, LeaveNode, ReturnToCluster, Returned, Terms};
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
 use quorum_core::change::code;
@@ -202,6 +205,35 @@ fn forget_refusal(cx: &mut Context) -> Option<Problem> {
     let group = cx.node.reports().get(&cx.me)?.any_running_group()?;
     let what = format!("{group} is still stopping on this machine");
     Some(Problem::new(EXIT_TRY_AGAIN, what, "try again"))
+}
+
+/// Returns whether the operator asks this machine itself to leave, without any condition. A
+/// shutdown is excluded, because it stops the groups itself and must learn that none has moved.
+pub(crate) fn is_own_leave(cx: &Context, ask: &Ask) -> bool {
+    let is_own = |LeaveNode { node }| node == cx.seat.own_name || node == cx.name_of(cx.me);
+    let is_plain = |terms: Terms| terms.only_at.is_none() && terms.reason != shutdown::REASON;
+    ask.is::<LeaveNode>()
+        && !is_validation_only(ask)
+        && ask.read().is_ok_and(is_own)
+        && ask
+            .body()
+            .is_ok_and(|terms: Option<Terms>| terms.is_none_or(is_plain))
+}
+
+/// Handles `node leave` on a machine that is shut out, for which no owner would record it. The
+/// machine keeps its files, and is a node again if it gets a lease.
+pub(crate) fn leave_alone(cx: &mut Context, ask: Ask) {
+    let was_out = std::mem::replace(&mut cx.has_left_alone, true);
+    cx.changed |= Topics::STANDING;
+    let result = "this machine terminates its groups, and gives its systemd units back";
+    let remark = "to keep it out after a reboot: systemctl disable qctl";
+    ask.reply.answer(Changed {
+        changed: !was_out,
+        position: cx.node.copy().position().to_string(),
+        everywhere: false,
+        result: Some(result.to_owned()),
+        remarks: vec![remark.to_owned()],
+    });
 }
 
 /// Handles a request to return to the cluster. Restarts the service, because a node that has left

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 const LEAVE_TIMEOUT: Duration = Duration::from_mins(25);
 
 /// The reason recorded in the log.
-const REASON: &str = "the machine is shutting down";
+pub(super) const REASON: &str = "the machine is shutting down";
 
 /// Interval between checks for resources that are stopping on this machine.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -295,6 +295,9 @@ impl Service {
             return ask.reply.fail(leaving::has_left_error(&self.cx));
         }
         if self.cx.is_shut_out() {
+            if leaving::is_own_leave(&self.cx, &ask) {
+                return leaving::leave_alone(&mut self.cx, ask);
+            }
             return ask.reply.fail(leaving::evicted_error(&self.cx));
         }
         let handler = Self::handler(&ask);

@@ -238,7 +238,7 @@ impl Part for Secrets {
             self.repair_next_file(cx, wait);
         }
         // A replica without a lease may not show the assignment of a running resource yet.
-        let is_out = is_evicted || cx.node.has_left();
+        let is_out = cx.is_out();
         if is_out || cx.node.lease().acts(at) {
             self.deliveries.prune(cx, is_out, wait);
         }
