@@ -1,5 +1,6 @@
 //! Replies to a change request once it has taken effect, as determined by [`Completion`].
 
+mod deadlines;
 mod dependents;
 mod goals;
 mod instances;
@@ -7,6 +8,7 @@ mod observations;
 mod queue;
 mod texts;
 
+use self::deadlines::Deadline;
 use self::observations::Observer;
 use super::batching::Batcher;
 use super::changed_checks::{CheckChanges, DeferredReply};
@@ -71,6 +73,8 @@ pub(crate) struct PendingChange {
     premise: Option<String>,
     /// The health checks whose first results belong in the reply.
     checks: Option<Box<CheckChanges>>,
+    /// The period whose end this node has computed as a time of day.
+    deadline: Option<Deadline>,
     /// The name under which the client can query what the request is waiting for.
     waiter: String,
     /// What the request was waiting for at the last poll.
@@ -90,6 +94,7 @@ impl PendingChange {
             remarks: Vec::new(),
             premise: None,
             checks: None,
+            deadline: None,
             waiter: String::new(),
             stage: None,
             who: String::new(),
@@ -177,6 +182,7 @@ impl PendingChange {
                 let missed = awaited.and_then(|goal| {
                     goals::missed_goal_error(cx, hosting, goal, self.known, position)
                 });
+                let missed = missed.or_else(|| self.deadline?.error(cx, self.known, position));
                 if let Some(missed) = missed {
                     let outcome = if changed {
                         Outcome::Done
@@ -368,6 +374,7 @@ impl PendingRequests {
             .or_else(|| access::default_reason(&ask))
             .unwrap_or_default();
         let checks = CheckChanges::of(&verb, cx.node.views()).filter(|_| awaits_effect);
+        let deadline = Deadline::of(&ask, &verb);
         let request = cx.new_request(verb, ask.who.name.clone(), reason, awaits_effect, only_at);
         let until = match (awaits_effect, &goal) {
             (false, _) => Until::Answered,
@@ -379,6 +386,7 @@ impl PendingRequests {
         let mut waiting = PendingChange::new(Requester::Client(Box::new(ask)), completion);
         waiting.premise = premise;
         waiting.checks = checks;
+        waiting.deadline = deadline;
         waiting.goal = goal;
         waiting.known = request.id.known;
         waiting.remarks = remarks;
