@@ -1,11 +1,37 @@
 //! Troubleshooting aids: the output of failed commands, warnings, and the support report.
 
+use crate::fixtures::history::wait_for_entry;
 use crate::namespace::run_in_namespace;
 use crate::world::{World, until};
 use serde_json::{Value, json};
 use std::os::unix::process::CommandExt;
 
 const NOBODY: u32 = 65534;
+
+#[test]
+fn why_omits_output_that_predates_an_outage_with_another_cause() {
+    let world = World::cluster(&["a", "b"]);
+    let marker = world.file("fail").display().to_string();
+    let script = "[ -e $0 ] && exec sleep 1000; until [ -e $0 ]; do sleep 0.1; done; \
+        echo no licence; exit 69";
+    let create = [
+        "group", "create", "web", "--prefer", "a", "--", "sh", "-c", script, &marker,
+    ];
+    world.run("a", &create).done();
+    std::fs::write(&marker, "").unwrap();
+    wait_for_entry(&world, "a", "failure");
+    // A loss during the move would become a part of its outage.
+    if world.run_line("a", "group move web b").done()["changed"] == true {
+        wait_for_entry(&world, "a", "move");
+    }
+    let has_output = |line: &str| world.text("a", line).contains("| no licence");
+    assert!(has_output("why web"));
+
+    world.kill_host("b");
+    wait_for_entry(&world, "a", "node-lost");
+    assert!(!has_output("why web"));
+    assert!(has_output("why web.service"));
+}
 
 #[test]
 fn the_last_lines_of_a_failed_command_are_shown_to_root_on_every_node() {

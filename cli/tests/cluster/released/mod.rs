@@ -9,15 +9,17 @@ use crate::world::{World, until};
 use quorum::service::store;
 use quorum_core::database::Database;
 use quorum_core::history::Ledger;
+use quorum_core::history::internal::explained_cause;
 use quorum_core::level::Level;
 use quorum_core::resource::internal::{Holdings, Record, Traits, was_mounted};
 use quorum_core::views::Views;
+use quorum_net::invited_key::InvitedKey;
 use serde_json::json;
 use std::process::Command;
 
-/// Starts the node of an archive, and calls `check` before and after `cluster upgrade`. Returns the
-/// archive's replica. The node's address is fixed, so this needs a network namespace.
-fn start_and_upgrade(archive: &[u8], level: u32, check: impl Fn(&World)) -> Database {
+/// Unpacks an archive as the host `a`, and returns its replica too. The node's address is fixed, so
+/// this needs a network namespace.
+fn unpack(archive: &[u8]) -> (World, Database) {
     shell("ip link set lo up");
     let world = World::new();
     std::fs::write(world.file("archive"), archive).unwrap();
@@ -28,7 +30,13 @@ fn start_and_upgrade(archive: &[u8], level: u32, check: impl Fn(&World)) -> Data
     let replica = std::fs::read(world.file("a/state/database")).unwrap();
     // The service would replace an unreadable replica from the log.
     let stored = store::read(&replica, None).unwrap();
+    (world, stored.database().clone())
+}
 
+/// Starts the node of an archive, and calls `check` before and after `cluster upgrade`. Returns the
+/// archive's replica.
+fn start_and_upgrade(archive: &[u8], level: u32, check: impl Fn(&World)) -> Database {
+    let (world, stored) = unpack(archive);
     let _service = world.serve("a");
     until("a healthy cluster that runs the group", || {
         let status = world.run("a", &["status"]);
@@ -41,7 +49,7 @@ fn start_and_upgrade(archive: &[u8], level: u32, check: impl Fn(&World)) -> Data
     let upgrade = world.run_line("a", "cluster upgrade --yes").done();
     assert_eq!(upgrade["changed"], Level::new(level) < Level::NEWEST);
     check(&world);
-    stored.database().clone()
+    stored
 }
 
 #[test]
@@ -89,6 +97,40 @@ fn files_of_level_5_with_the_profile_medium_open() {
             assert!(world.text("a", "status").contains("PROFILE   medium"));
             assert!(world.text("a", "config get apps/colour").contains("green"));
         });
+    });
+}
+
+/// This node has joined with the token in `invitation`, was lost once, and has evicted the founder.
+/// It has then changed the profile from `medium` to `default`, and begun a hold of an hour.
+#[test]
+fn files_of_level_6_open() {
+    run_in_namespace("released::files_of_level_6_open", || {
+        let (world, stored) = unpack(include_bytes!("0.1.6-level-6.tar.gz"));
+        let read = |name: &str| std::fs::read_to_string(world.file(name)).unwrap();
+        let history = Ledger::of(&stored, "web");
+        let cause = explained_cause(&stored, &history.entries()[0]);
+        assert!(cause.contains("after a restart of its service"), "{cause}");
+        let token = read("a/invitation").trim().parse().unwrap();
+        let key = InvitedKey::open(&world.file("a/etc"), &token).unwrap();
+        assert!(
+            key.is_kept(None),
+            "a repeated join must present the same key"
+        );
+        assert!(read("a/state/seat.json").contains(&read("a/state/cluster-id")));
+
+        let _service = world.serve("a");
+        let status = until("an owner", || {
+            Some(world.run("a", &["status"]).document).filter(|status| status["owner"] == "a")
+        });
+        // The hold's time of day has long passed.
+        let left_ms = status["hold"]["left_ms"].as_u64().unwrap();
+        assert!((1_800_000..=3_600_000).contains(&left_ms), "{left_ms}");
+        world.run_line("a", "cluster unhold").done();
+        let page = until("the group to run", || {
+            Some(world.text("a", "status")).filter(|page| page.contains("is online on a"))
+        });
+        assert!(page.contains("PROFILE   default"), "{page}");
+        assert!(page.contains("qctl group set web only=a,NODE"), "{page}");
     });
 }
 
