@@ -58,6 +58,22 @@ fn a_group_that_an_eviction_has_narrowed_is_reported_until_that_is_confirmed() {
 }
 
 #[test]
+fn a_machine_that_gets_the_number_of_an_evicted_node_takes_over() {
+    let world = World::cluster(&["a", "b"]);
+    world.run_line("a", "node evict b --yes").done();
+    world.join("c", "b", &world.invite("a", &[])).done();
+    wait_until_healthy(&world, "a");
+    until("the admission to be complete", || {
+        let keys = world.text("c", "config list nodes");
+        (!keys.contains("admitted")).then_some(())
+    });
+    world.kill_host("a");
+    until("the new node to own the disk", || {
+        (world.run_line("c", "config set apps/taken=1").code == 0).then_some(())
+    });
+}
+
+#[test]
 fn an_evicted_node_ends_its_groups_and_deletes_their_secrets() {
     let world = World::cluster(&["a", "b"]);
     set(&world, "a", "db", "hunter-1").done();

@@ -5,7 +5,7 @@ use super::lease_table::LeaseTable;
 use super::{Guard, Membership, NodeStanding, Output, Suspicion};
 use crate::Instant;
 use crate::ids::{Epoch, Incarnation, NodeNumber, Position};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// An update from the arbiter about the quorum disk.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -56,8 +56,8 @@ pub(super) struct Term {
     pub(super) over: bool,
     /// When a higher epoch was seen on another node.
     higher_epoch_seen_at: Option<Instant>,
-    /// The newly admitted nodes that are known to all other nodes.
-    pub(super) known: BTreeSet<NodeNumber>,
+    /// The admissions that all other nodes know. After an eviction, a number is admitted again.
+    pub(super) known: BTreeMap<NodeNumber, Position>,
     parks: bool,
 }
 
@@ -140,7 +140,7 @@ impl Membership {
             unbroken: BTreeMap::new(),
             over: false,
             higher_epoch_seen_at: None,
-            known: BTreeSet::new(),
+            known: BTreeMap::new(),
             parks: false,
         });
         self.grants.allow_running_until(proof + self.times.lease);

@@ -427,23 +427,23 @@ impl Membership {
         let knows = |node: &NodeNumber, admitted: Position| {
             term.book.reported(*node) >= admitted || now >= term.book.run_lease_expiry(*node) + stop
         };
-        let known: Vec<NodeNumber> = self
+        let known: Vec<(NodeNumber, Position)> = self
             .nodes
             .iter()
             .filter_map(|(new, standing)| {
                 let NodeStanding::New { admitted } = *standing else {
                     return None;
                 };
-                let reported = term.known.contains(new);
+                let reported = term.known.get(new) == Some(&admitted);
                 let others = self.peers.keys().filter(|other| *other != new);
                 let by_all =
                     self.applied >= admitted && others.into_iter().all(|o| knows(o, admitted));
-                (by_all && !reported).then_some(*new)
+                (by_all && !reported).then_some((*new, admitted))
             })
             .collect();
-        for node in known {
+        for (node, admitted) in known {
             if let Some(term) = &mut self.term {
-                term.known.insert(node);
+                term.known.insert(node, admitted);
             }
             self.push(Output::Known { node });
         }
