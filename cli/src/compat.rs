@@ -18,6 +18,7 @@ pub(crate) enum JoinRefusal {
     OtherCluster,
     /// The machine is a witness of another cluster.
     OtherWitness,
+    ProfileChanging,
     Other,
 }
 
@@ -32,6 +33,8 @@ impl JoinRefusal {
             Self::LeaseNotExpired
         } else if text.contains("the database would exceed") {
             Self::DatabaseFull
+        } else if text.contains("timing profile is changing") {
+            Self::ProfileChanging
         } else {
             Self::Other
         }

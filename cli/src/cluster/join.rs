@@ -262,10 +262,10 @@ impl Join {
             Some(seat) if !self.listen.has_addresses() && require_own_address(seat).is_ok() => {
                 seat.listen.clone()
             }
-            Some(seat) if service::is_running(&self.host) => {
-                self.listen.host_addresses(&seat.listen)?
-            }
-            Some(_) | None => self.listen.host_addresses(&[])?,
+            Some(seat) if service::is_running(&self.host) => self
+                .listen
+                .joiner_addresses(token.addresses(), &seat.listen)?,
+            Some(_) | None => self.listen.joiner_addresses(token.addresses(), &[])?,
         };
         let node = local_node(context, name.clone(), addresses);
         context.output.progress("requesting to join the cluster");

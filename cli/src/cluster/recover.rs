@@ -20,7 +20,7 @@ use quorum::service::requests::{GiveUpDisks, GoAlone, ReturnToCluster};
 use quorum_core::arbitration::Mode;
 use quorum_core::ids::Position;
 use quorum_service::membership::founding::internal::{
-    recover_without_aptpl, recovered_cluster, running_peer,
+    record_excluded, recover_without_aptpl, recovered_cluster, running_peer,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -249,6 +249,9 @@ impl Args {
         } else {
             return Ok(Exit::Done);
         };
+        if !self.without.is_empty() {
+            record_excluded(&recovery, &self.without).map_err(|why| founding_failure(&why))?;
+        }
         let seat = recovery
             .finish(&log)
             .map_err(|why| founding_failure(&why))?;
@@ -268,6 +271,7 @@ impl Args {
             disk: log.disk,
             wwid: log.wwid,
             last,
+            excluded: self.without,
         };
         context.output.report(&recovered)?;
         Ok(Exit::Done)
@@ -374,6 +378,8 @@ pub(crate) struct Recovered {
     wwid: String,
     /// The log position that the database copy had reached. Later changes are lost.
     last: String,
+    #[serde(skip)]
+    excluded: Vec<String>,
 }
 
 impl Report for Recovered {
@@ -400,9 +406,24 @@ impl Report for Recovered {
             page,
             "{WARNING_STYLE}lost{WARNING_STYLE:#}       any changes that other machines had after position {last}"
         )?;
+        if self.excluded.is_empty() {
+            return writeln!(
+                page,
+                "next       on each node whose service is stopped: qctl cluster start"
+            );
+        }
+        let names = self.excluded.join(" or ");
         writeln!(
             page,
-            "next       on each node whose service is stopped: qctl cluster start"
+            "{WARNING_STYLE}warning{WARNING_STYLE:#}    DO NOT START {names} with its old state, because groups could run twice"
+        )?;
+        writeln!(
+            page,
+            "next       qctl status   (shows how to replace an excluded node)"
+        )?;
+        writeln!(
+            page,
+            "           on any other node whose service is stopped: qctl cluster start"
         )
     }
 }

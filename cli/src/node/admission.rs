@@ -95,6 +95,9 @@ fn admission_failure(why: &JoinError) -> Failure {
                 JoinRefusal::LeaseNotExpired => {
                     "repeat this command with the same token once the old node's lease has expired"
                 }
+                JoinRefusal::ProfileChanging => {
+                    "wait for the end of the change, which qctl status on a node shows; then join again"
+                }
                 JoinRefusal::DatabaseFull => "do that on a node of the cluster, then join again",
                 JoinRefusal::OtherWitness => {
                     "if that cluster no longer needs this witness: qctl witness leave --yes; then join again"
@@ -148,4 +151,17 @@ pub(crate) fn founding_failure(why: &FoundingError) -> Failure {
         FoundingError::Random(_) | _ => (Exit::CannotOpen, "try again"),
     };
     Failure::new(exit, why.to_string(), next)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{JoinError, admission_failure};
+
+    #[test]
+    fn a_join_during_a_change_of_the_profile_is_advised_to_wait() {
+        let text =
+            "the cluster's timing profile is changing; join when qctl status no longer shows that";
+        let next = admission_failure(&JoinError::Refused(text.into())).next;
+        assert!(next.starts_with("wait for the end of the change"), "{next}");
+    }
 }

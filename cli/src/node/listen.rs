@@ -6,6 +6,7 @@ use quorum::service::comms;
 use quorum::service::node::Seat;
 use quorum_core::database::Key;
 use quorum_net::listen::is_missing;
+use quorum_resources::kinds::address::{HostAddress, on_host};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
 /// This node's name and listen addresses.
@@ -72,6 +73,21 @@ impl ListenArgs {
         Ok(addresses)
     }
 
+    /// Returns the listen addresses of a machine that joins the node at `inviter`. If that node
+    /// uses several of this host's networks, the default is an address in each of them.
+    pub(crate) fn joiner_addresses(
+        &self,
+        inviter: &[SocketAddr],
+        held: &[SocketAddr],
+    ) -> Result<Vec<SocketAddr>, Failure> {
+        let shared = addresses_in_networks_of(inviter, &on_host().unwrap_or_default());
+        if self.has_addresses() || shared.len() < 2 {
+            return self.host_addresses(held);
+        }
+        check_can_listen(shared.iter().filter(|one| !held.contains(one)))?;
+        Ok(shared)
+    }
+
     /// Returns the given addresses, or by default this host's outgoing address.
     pub(crate) fn requested_addresses(&self) -> Result<Vec<SocketAddr>, Failure> {
         if self.addresses.is_empty() {
@@ -105,6 +121,22 @@ impl ListenArgs {
             next: format!("qctl node set {name} address={}", self.addresses.join(",")),
         }))
     }
+}
+
+/// Returns one of the host's own addresses for each network that has an address of `peer`.
+fn addresses_in_networks_of(peer: &[SocketAddr], on_host: &[HostAddress]) -> Vec<SocketAddr> {
+    let mut shared = Vec::new();
+    for theirs in peer {
+        let mut usable = on_host
+            .iter()
+            .filter(|one| !one.is_single && !one.is_loopback);
+        let own = usable.find(|one| one.prefix.has(theirs.ip()));
+        let own = own.map(|one| SocketAddr::new(one.address, comms::PORT));
+        if let Some(own) = own.filter(|own| !shared.contains(own)) {
+            shared.push(own);
+        }
+    }
+    shared
 }
 
 /// A mismatch between a machine's current and requested settings.
@@ -240,5 +272,37 @@ fn sole_address(addresses: &[IpAddr]) -> Result<IpAddr, Failure> {
             let next = format!("specify one address, or one per network: --address {first}");
             Err(Failure::usage(message, next))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{HostAddress, addresses_in_networks_of, format_addresses};
+
+    #[test]
+    fn a_joiner_takes_one_address_in_each_network_of_its_inviter() {
+        let on_host = [
+            ("192.168.0.5", "192.168.0.0/24", false),
+            ("10.1.0.50", "10.1.0.0/24", true),
+            ("10.1.0.5", "10.1.0.0/24", false),
+            ("10.2.0.5", "10.2.0.0/24", false),
+        ];
+        let on_host = on_host.map(|(address, prefix, is_single)| HostAddress {
+            interface: "eth0".to_owned(),
+            address: address.parse().unwrap(),
+            prefix: prefix.parse().unwrap(),
+            fault: None,
+            is_loopback: false,
+            is_single,
+        });
+        let inviter = [
+            "10.1.0.1:3343",
+            "10.1.0.2:3343",
+            "10.2.0.1:3343",
+            "10.3.0.1:3343",
+        ];
+        let inviter = inviter.map(|text| text.parse().unwrap());
+        let shared = addresses_in_networks_of(&inviter, &on_host);
+        assert_eq!(format_addresses(&shared), "10.1.0.5:3343,10.2.0.5:3343");
     }
 }

@@ -177,7 +177,7 @@ impl FormerCluster {
             Ok(true) => format!(
                 "this machine is still a node of {cluster}. To rejoin: qctl cluster start"
             ),
-            Ok(false) => format!("this machine is no longer a node of {cluster}"),
+            Ok(false) => format!("this machine is no longer a node of its former cluster {cluster}"),
             Err(why) => format!(
                 "this machine was a node of {cluster} ({why}); its old state files now have the suffix .left"
             ),

@@ -45,6 +45,12 @@ pub(super) fn next_steps(
         let stay_out = "if it is to stay out instead: qctl node leave && systemctl disable qctl";
         return vec![step, stay_out.to_owned()];
     }
+    if status.owner.is_none() && findings.has(Kind::Withdrawn, &status.seen_by) {
+        let own = &status.seen_by;
+        return vec![format!(
+            "systemctl stop qctl   (on the machine that is the clone of {own})"
+        )];
+    }
     let own = status.nodes.iter().find(|node| node.name == status.seen_by);
     if status.owner.is_none() && own.is_some_and(|own| own.leaving) {
         return vec!["qctl cluster start   (rejoins the cluster)".to_owned()];
@@ -101,20 +107,22 @@ pub(super) fn next_steps(
     if findings.first(Kind::Behind).is_some() {
         steps.push("try again in a moment, or on another node".to_owned());
     }
-    steps.extend(quorum_advice::steps_with_owner(status));
+    steps.extend(quorum_advice::steps_with_owner(status, findings));
     let is_stopped = |group: &&Group| group.wanted && group.state == "stopped";
     if status.groups.iter().any(|group| is_stopped(&group)) {
         steps.push("qctl cluster start   (the whole cluster was stopped)".to_owned());
     }
+    let is_excluded = |node: &NodeStatus| has_reason(findings, &node.name, "excluded");
     let missing = status.nodes.iter();
-    for node in missing.filter(|node| is_unexpectedly_offline(node)) {
+    for node in missing.filter(|node| is_unexpectedly_offline(node) || is_excluded(node)) {
         let step = offline_node_step(findings, roll, &node.name);
         steps.extend(step.lines().map(str::to_owned));
     }
-    for name in names_to_unhold(&status.groups) {
-        steps.push(format!(
-            "qctl group unhold {name}   (lets the cluster manage the group again)"
-        ));
+    // A hold of the cluster shows every group as held, and only `cluster unhold` ends it.
+    if status.hold.is_none() {
+        steps.extend(names_to_unhold(&status.groups).into_iter().map(|name| {
+            format!("qctl group unhold {name}   (lets the cluster manage the group again)")
+        }));
     }
     let failed = status.groups.iter().filter(|group| group.state == "failed");
     for name in failed.map(|group| &group.name).take(GROUPS_MAX) {
@@ -135,7 +143,7 @@ pub(super) fn next_steps(
     let left = status
         .nodes
         .iter()
-        .filter(|node| node.leaving && node.state == "offline");
+        .filter(|node| node.leaving && node.state == "offline" && !is_excluded(node));
     steps.extend(left.map(|node| format!("start {}, or run qctl cluster start on it", node.name)));
     steps.extend(narrowed_steps(findings));
     // If nodes are offline or paused, the steps above already name them.
@@ -178,10 +186,11 @@ pub(crate) fn shut_out_step(status: &Status, condition: &Condition) -> Option<St
     {
         return Some(format!("to rejoin, {REJOIN}"));
     }
-    let peer = &condition.subject;
+    let (peer, own) = (&condition.subject, &status.seen_by);
     (condition.kind == Kind::Rejected.name() && status.owner.is_none()).then(|| {
         format!(
-            "run qctl status on {peer}. If the cluster works there without this machine, {REJOIN}"
+            "run qctl status on {peer}. If the cluster works there without this machine, {REJOIN}. \
+             If {peer} lists {own} as offline, invite with --replaces {own}"
         )
     })
 }
@@ -208,6 +217,10 @@ fn names_to_unhold(groups: &[Group]) -> BTreeSet<&str> {
         .collect()
 }
 
+fn has_reason(findings: &Findings, node: &str, reason: &str) -> bool {
+    findings.with_reason(reason).any(|one| one.subject == node)
+}
+
 fn offline_node_step(findings: &Findings, roll: Option<&RollStatus>, name: &str) -> String {
     let running = roll.filter(|roll| roll.state != RollState::Halted);
     let mut turns = running.into_iter().flat_map(|roll| &roll.nodes);
@@ -219,10 +232,25 @@ fn offline_node_step(findings: &Findings, roll: Option<&RollStatus>, name: &str)
             "wait for {name} to rejoin   (if it stays off after its fencing, switch it on)"
         );
     }
+    let (first, machine) = if has_reason(findings, name, "excluded") {
+        let first = format!(
+            "DO NOT START {name} with its old state, because groups could run twice. Boot it \
+             without the cluster service and empty /var/lib/qctl, or take a new machine. Then:"
+        );
+        (first, "that machine")
+    } else if has_reason(findings, name, "outdated") {
+        let first = format!("if {name} was restored from a backup, let it join again:");
+        (first, name)
+    } else {
+        let first = format!(
+            "start {name}, or run qctl cluster start on it. If it is gone for good, replace it:"
+        );
+        (first, "the new machine")
+    };
     format!(
-        "start {name}, or run qctl cluster start on it. If it is gone for good, replace it:\n\
+        "{first}\n\
          qctl cluster invite --replaces {name}   (prints a token)\n\
-         qctl cluster join --name {name}   (on the new machine, which reads the token)\n\
+         qctl cluster join --name {name}   (on {machine}, which reads the token)\n\
          only if {name} gets no replacement: qctl node evict {name}"
     )
 }
@@ -325,6 +353,85 @@ mod tests {
     /// Returns the advice for a service that sends no conditions.
     fn next_steps(status: &Status) -> Vec<String> {
         steps_for(json!(status))
+    }
+
+    /// Returns the advice for `reply` with one condition of `subject`, or of the cluster if empty.
+    fn steps_with(mut reply: Value, kind: &str, subject: &str, details: &Value) -> String {
+        let subject_type = if subject.is_empty() {
+            "cluster"
+        } else {
+            "node"
+        };
+        reply["conditions"] = json!([{ "kind": kind, "subject_type": subject_type,
+            "subject": subject, "status": "true", "severity": "degraded", "since": "", "text": "?",
+            "details": details }]);
+        steps_for(reply).join("\n")
+    }
+
+    fn without_b(owner: Option<&str>) -> Value {
+        let nodes = [node("a", "online", false), node("b", "offline", false)];
+        json!(status(owner, &["?"], &nodes, &[]))
+    }
+
+    #[test]
+    fn an_excluded_or_outdated_node_is_replaced_and_not_started() {
+        for (kind, reason) in [("node-offline", "excluded"), ("rejected", "outdated")] {
+            let details = json!({ "reason": reason });
+            let steps = steps_with(without_b(Some("a")), kind, "b", &details);
+            assert!(steps.contains("invite --replaces b"), "{steps}");
+            assert!(!steps.contains("cluster start"), "{steps}");
+        }
+    }
+
+    #[test]
+    fn a_rejected_node_learns_how_to_replace_itself() {
+        let steps = steps_with(without_b(None), "rejected", "b", &json!({}));
+        assert!(steps.contains("--replaces a"), "{steps}");
+    }
+
+    #[test]
+    fn a_withdrawn_copy_advises_no_recovery() {
+        let steps = steps_with(without_b(None), "withdrawn", "a", &json!({}));
+        assert!(steps.starts_with("systemctl stop qctl"), "{steps}");
+        assert!(!steps.contains("recover"), "{steps}");
+    }
+
+    #[test]
+    fn a_node_that_dies_during_a_change_of_the_profile_is_replaced_afterwards() {
+        let details = json!({ "from": "default", "to": "medium", "stage": "leases", "nodes": [],
+            "unreachable": ["b"] });
+        let steps = steps_with(without_b(Some("a")), "profile-changing", "", &details);
+        let (before, _) = steps.split_once("qctl node evict b").unwrap();
+        assert!(before.contains("invite --replaces b"), "{steps}");
+    }
+
+    #[test]
+    fn a_wrong_address_is_corrected_and_no_network_is_given_up() {
+        let nodes = [node("a", "online", false), node("b", "online", false)];
+        let mut reply = json!(status(Some("a"), &["?"], &nodes, &[]));
+        let condition = |subject, details: Value| {
+            json!({ "kind": "network-lost", "subject_type": "node", "subject": subject,
+                "status": "true", "severity": "degraded", "since": "", "text": "?",
+                "details": details })
+        };
+        reply["conditions"] = json!([
+            condition("a", json!({ "network": "eth0", "machines": ["b"] })),
+            condition("b", json!({ "listens": ["10.1.0.2", "10.2.0.2"] })),
+        ]);
+        let steps = steps_for(reply);
+        assert_eq!(steps.len(), 1, "{steps:?}");
+        let command = "qctl node set b address=10.1.0.2,10.2.0.2 ";
+        assert!(steps[0].starts_with(command), "{steps:?}");
+    }
+
+    #[test]
+    fn a_hold_of_the_cluster_is_not_ended_for_one_group() {
+        let mut job = group("job", "lost", "is on hold");
+        job["held"] = json!(true);
+        let mut reply = json!(status(Some("a"), &["?"], &[], &[job]));
+        assert!(steps_for(reply.clone())[0].starts_with("qctl group unhold job"));
+        reply["hold"] = json!({ "until": "", "left_ms": 1000 });
+        assert_eq!(steps_for(reply), ["qctl cluster unhold   (ends the hold)"]);
     }
 
     #[test]

@@ -32,6 +32,13 @@ pub(super) fn steps(findings: &Findings) -> BTreeSet<String> {
         if let Some(command) = adoption_command(one) {
             return format!("{command}   (on {node}; or restore its old address)");
         }
+        if let Some(listens) = texts(one, "listens") {
+            let listens = listens.join(",");
+            return format!(
+                "qctl node set {node} address={listens}   (records the addresses that {node} uses; \
+                 or give it the missing one)"
+            );
+        }
         match one.details.get("network").and_then(|name| name.as_str()) {
             Some(name) => format!(
                 "repair network {name}: qctl network show {name}. If it is gone for good: qctl \
@@ -40,12 +47,25 @@ pub(super) fn steps(findings: &Findings) -> BTreeSet<String> {
             None => format!("repair the networks of {node}: qctl cluster check"),
         }
     };
-    conditions(findings).map(step).collect()
+    let is_explained = |one: &Condition| {
+        texts(one, "machines")
+            .is_some_and(|all| all.iter().all(|node| has_wrong_address(findings, node)))
+    };
+    let causes = conditions(findings).filter(|one| !is_explained(one));
+    causes.map(step).collect()
+}
+
+/// Returns whether the cluster has recorded an address for `node` that its machine does not have.
+pub(super) fn has_wrong_address(findings: &Findings, node: &str) -> bool {
+    conditions(findings).any(|one| one.subject == node && texts(one, "listens").is_some())
+}
+
+fn texts<'a>(condition: &'a Condition, key: &str) -> Option<Vec<&'a str>> {
+    let list = condition.details.get(key)?.as_array()?;
+    Some(list.iter().filter_map(|one| one.as_str()).collect())
 }
 
 fn adoption_command(condition: &Condition) -> Option<String> {
-    let addresses = condition.details.get("addresses")?.as_array()?;
-    let addresses = Vec::from_iter(addresses.iter().filter_map(|one| one.as_str()));
-    let addresses = addresses.join(" --address ");
+    let addresses = texts(condition, "addresses")?.join(" --address ");
     Some(format!("qctl cluster start --address {addresses}"))
 }

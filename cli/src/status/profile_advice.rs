@@ -30,9 +30,13 @@ pub(super) fn steps(
         return steps_without_node_or_owner(status, &unreachable);
     }
     if let Some(node) = unreachable.iter().find(|node| awaited.contains(node)) {
-        return vec![format!(
-            "start {node}, and the change continues. If {node} is gone: qctl node evict {node}"
-        )];
+        // No machine can join before the change ends, and it cannot end while it waits for a node.
+        return vec![
+            format!(
+                "start {node}, and the change continues. If {node} is gone: qctl node evict {node}"
+            ),
+            "a replacement can join only after the change: qctl cluster invite".to_owned(),
+        ];
     }
     let mut steps = vec![format!(
         "qctl cluster set profile={to}   (waits for the end of the change)"
@@ -52,7 +56,11 @@ pub(super) fn steps(
         steps.extend(steps_without_owner(status));
     } else if let Some(node) = unreachable.first() {
         steps.push(format!(
-            "start {node}. If it is gone: qctl node evict {node}"
+            "start {node}. If it is gone for good, wait for the end of the change, and replace it: \
+             qctl cluster invite --replaces {node}"
+        ));
+        steps.push(format!(
+            "only if {node} gets no replacement: qctl node evict {node}"
         ));
     } else if from != to && status.owner.is_some() {
         steps.push(format!("qctl cluster set profile={from}   (undoes it)"));

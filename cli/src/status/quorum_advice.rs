@@ -1,5 +1,7 @@
 //! The next steps in `qctl status` for quorum disks that do not respond, and for a lost quorum.
 
+use super::findings::Findings;
+use super::network_advice::has_wrong_address;
 use super::quorum_disks::display_name;
 use qctl_toolkit::common::words::quoted;
 use quorum::service::hosted::{DiskName, HostKind};
@@ -12,8 +14,11 @@ fn unresponsive_disks(status: &Status) -> impl Iterator<Item = &SetDisk> {
 
 /// Returns the suggested next steps for a cluster that has an owner, and can therefore replace a
 /// quorum disk.
-pub(super) fn steps_with_owner(status: &Status) -> impl Iterator<Item = String> {
-    unresponsive_disks(status).filter_map(|one| {
+pub(super) fn steps_with_owner(
+    status: &Status,
+    findings: &Findings,
+) -> impl Iterator<Item = String> {
+    unresponsive_disks(status).filter_map(move |one| {
         let disk = quoted(display_name(&one.disk));
         let if_gone = match DiskName::parse(&one.disk) {
             Some(hosted) if hosted.kind == HostKind::Witness => {
@@ -23,6 +28,7 @@ pub(super) fn steps_with_owner(status: &Status) -> impl Iterator<Item = String> 
                     hosted.host
                 ));
             }
+            Some(hosted) if has_wrong_address(findings, &hosted.host) => return None,
             Some(hosted) => {
                 // An offline node has a step of its own.
                 let mut nodes = status.nodes.iter();

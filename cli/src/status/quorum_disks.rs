@@ -6,7 +6,7 @@ use qctl_toolkit::common::screen::Screen;
 use qctl_toolkit::common::table::{Column, Table, styled};
 use quorum::service::hosted::DiskName;
 use quorum::service::node::{DiskSet, Status};
-use quorum::service::requests::GetHostedDisks;
+use quorum::service::requests::{GetHostedDisks, HostedDisks};
 use serde_json::Value;
 use std::io::{self, Write};
 
@@ -27,13 +27,24 @@ pub(crate) fn write_warning(
     heading: &'static str,
     host: &str,
 ) -> io::Result<()> {
+    write_warning_with(page, heading, host, false)
+}
+
+fn write_warning_with(
+    page: &mut dyn Write,
+    heading: &'static str,
+    host: &str,
+    has_witness: bool,
+) -> io::Result<()> {
     let mut table = Table::section(heading, &[]);
     let warning = format!(
         "the disk on {host} is the only voting quorum disk: if {host} fails, no other node can \
          take over"
     );
     table.row(&[&warning]);
-    table.row(&[&format!("with two nodes, add a witness: {INVITE_COMMAND}")]);
+    if !has_witness {
+        table.row(&[&format!("with two nodes, add a witness: {INVITE_COMMAND}")]);
+    }
     table.write_for(Screen::of_stdout(), page)
 }
 
@@ -46,13 +57,14 @@ pub(crate) fn sole_voter(host: &Host) -> Option<String> {
 }
 
 /// A report, followed by a warning if one machine hosts the cluster's only voting quorum disk.
-pub(crate) struct WithVoterWarning<R>(R, Option<String>);
+pub(crate) struct WithVoterWarning<R>(R, Option<HostedDisks>);
 
 impl<R> WithVoterWarning<R> {
     /// Wraps `page`. `disk` is one of the quorum disks. Unless `disk` is a shared disk, asks the
     /// service whether one machine hosts the only voting disk.
     pub(crate) fn new(page: R, host: &Host, disk: &str) -> Self {
-        Self(page, DiskName::parse(disk).and_then(|_| sole_voter(host)))
+        let ask = |_| host.ask(&GetHostedDisks {}, QUERY_TIMEOUT).ok();
+        Self(page, DiskName::parse(disk).and_then(ask))
     }
 }
 
@@ -67,8 +79,12 @@ impl<R: Report> Report for WithVoterWarning<R> {
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
         self.0.text(page)?;
-        let alone = self.1.as_deref();
-        alone.map_or(Ok(()), |host| write_warning(page, "NOTE", host))
+        let mut disks = self.1.iter().flat_map(|hosted| &hosted.disks);
+        let has_witness = disks.any(|disk| disk.is_witness);
+        let alone = self.1.as_ref().and_then(|one| one.decides_alone.as_deref());
+        alone.map_or(Ok(()), |host| {
+            write_warning_with(page, "NOTE", host, has_witness)
+        })
     }
 }
 

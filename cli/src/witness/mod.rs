@@ -209,6 +209,19 @@ fn status(host: &Host) -> Result<WitnessStatus, Failure> {
         Err(why) => why,
     };
     let seat = seat(host)?.ok_or_else(no_witness_error)?;
+    if seat.listen.iter().copied().all(is_missing) {
+        let message = format!(
+            "the witness of {} is not running, and this machine no longer has its address {}",
+            seat.cluster,
+            format_addresses(&seat.listen)
+        );
+        let next = format!(
+            "restore the address and run systemctl start {UNIT}; or run on a node: qctl cluster \
+             invite --witness | ssh {} qctl witness join --address NEW",
+            seat.name
+        );
+        return Err(Failure::new(Exit::NotReady, message, next));
+    }
     let message = format!("the witness of {} is not running: {why}", seat.cluster);
     let next = format!("systemctl start {UNIT}");
     Err(Failure::new(Exit::NotReady, message, next))

@@ -49,6 +49,9 @@ fn a_survivor_recovers_on_its_own_disk_when_the_deciding_node_is_lost() {
     world.run("b", &recover).done();
     assert!(world.wait_for_active_instance("web").starts_with("b "));
     assert_eq!(hosted_disks(&world, "b")["decides_alone"], "b");
+    let page = world.text("b", "status");
+    assert!(page.contains("DO NOT START a"), "{page}");
+    assert!(!page.contains("start a, or"), "{page}");
 }
 
 #[test]

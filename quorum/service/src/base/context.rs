@@ -33,6 +33,7 @@ pub(crate) struct Context {
     pub(crate) unsent: UnsentMessages,
     /// The nodes that have replied that this node is not in their cluster.
     pub(crate) refused_by: super::refusals::Refusals,
+    pub(crate) excluded: super::excluded::Excluded,
     /// Whether the operator has made this machine leave while it was shut out. A lease ends that.
     pub(crate) has_left_alone: bool,
     pub(crate) exit: Exit,

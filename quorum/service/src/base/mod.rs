@@ -9,6 +9,7 @@ mod error;
 mod event;
 pub(crate) mod event_text;
 pub(crate) mod evidence;
+pub(crate) mod excluded;
 pub(crate) mod host;
 pub(crate) mod inbox;
 pub(crate) mod initiators;

@@ -7,13 +7,14 @@
 //! | a peer rejects it, and it has no lease | refused | kept |
 
 use super::Context;
-use super::conditions::{Condition, NodeDetails};
+use super::conditions::{Condition, Machine, NodeDetails};
 use quorum_api::admin::Problem;
 use quorum_arbiter::host::now;
 use quorum_core::change::code;
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
 use quorum_core::node::internal::{Reporting, has_applied_eviction};
+use std::collections::BTreeSet;
 
 impl Context {
     /// Returns whether the log or the other nodes say that this machine is no longer a node.
@@ -74,14 +75,35 @@ impl Context {
         NodeDetails::Evicted { cluster }
     }
 
+    /// Returns the nodes that a recovery on this machine went without, and that have not returned.
+    pub(crate) fn excluded_nodes(&self) -> BTreeSet<String> {
+        let mut names = self.excluded.names(self.node.copy().database());
+        names.retain(|name| {
+            let node = self.node.views().nodes.get(name);
+            node.is_some_and(|one| one.number != self.me && !self.members().contains(&one.number))
+        });
+        names
+    }
+
     pub(crate) fn standing_conditions(&self) -> Vec<Condition> {
         if self.is_unlisted() {
             return vec![self.evicted().about(&self.name_of(self.me))];
         }
+        let role = self.node.role(now());
+        let details = |node| match role {
+            Role::Owner { .. } => NodeDetails::Outdated,
+            Role::Member { owner } if owner != node => NodeDetails::Outdated,
+            Role::Member { .. } | Role::Orphan | Role::Seeking => NodeDetails::Rejects,
+        };
+        let excluded = self.excluded_nodes().into_iter().map(|name| {
+            let condition = NodeDetails::Excluded.about(&name);
+            condition.explained_by(Some(Machine::node(&name)))
+        });
         let peers = self.rejecting_peers();
         peers
             .filter(|node| self.refused_by.is_confirmed(*node))
-            .map(|node| NodeDetails::Rejects.about(&self.name_of(node)))
+            .map(|node| details(node).about(&self.name_of(node)))
+            .chain(excluded)
             .collect()
     }
 }

@@ -269,7 +269,10 @@ pub(crate) fn has_left_error(cx: &Context) -> Problem {
 pub(crate) fn evicted_error(cx: &Context) -> Problem {
     let cluster = &cx.seat.name;
     let what = format!("the other nodes report that this machine is no longer a node of {cluster}");
-    let next =
-        "on one of those nodes: qctl cluster invite; then on this machine: qctl cluster join";
+    let own = &cx.seat.own_name;
+    let next = format!(
+        "on one of those nodes: qctl cluster invite; then on this machine: qctl cluster join. If \
+         they list {own} as offline, invite with --replaces {own}"
+    );
     Problem::new(code::REFUSED, what, next)
 }

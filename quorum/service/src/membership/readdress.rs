@@ -50,6 +50,23 @@ pub(crate) fn set_node_verb(request: SetNode) -> Result<Verb, Problem> {
     }
 }
 
+/// Fails if another node has one of the requested addresses.
+pub(crate) fn refuse_taken_address<'a>(
+    nodes: impl Iterator<Item = &'a Node>,
+    request: &SetNode,
+) -> Result<(), Problem> {
+    for other in nodes.filter(|one| one.name != request.node && !one.evicted) {
+        let mut theirs = other.addresses.iter().filter_map(|text| text.parse().ok());
+        if let Some(taken) = theirs.find(|one: &SocketAddr| request.addresses.contains(one)) {
+            let name = &other.name;
+            let what = format!("{taken} is an address of the node {name}");
+            let next = format!("choose another address, or first change that of {name}");
+            return Err(Problem::new(code::REFUSED, what, next));
+        }
+    }
+    Ok(())
+}
+
 fn set_addresses(node: &str, addresses: Vec<String>) -> Verb {
     let key = format!("nodes/{node}/addresses");
     Verb::SetConfig {
@@ -265,6 +282,22 @@ mod tests {
             next_sync_step(&changed, true, &own_node(there)),
             Some(Step::Announced)
         ));
+    }
+
+    #[test]
+    fn only_its_own_node_can_be_given_an_address_in_use() {
+        let a = own_node("10.0.0.1:3343");
+        let is_refused = |node: &str, address: &str| {
+            let request = SetNode {
+                node: node.into(),
+                addresses: vec![address.parse().expect("invalid address")],
+                ..SetNode::default()
+            };
+            super::refuse_taken_address(std::iter::once(&a), &request).is_err()
+        };
+        assert!(is_refused("b", "10.0.0.1:3343"));
+        assert!(!is_refused("b", "10.0.0.1:4000"));
+        assert!(!is_refused("a", "10.0.0.1:3343"));
     }
 
     #[test]

@@ -85,7 +85,13 @@ impl LinkHealth {
             self.interfaces.insert(one.address, one.interface.clone());
         }
         let before = std::mem::take(&mut self.own);
-        for fault in [self.lost_addresses(cx, on_host), lost_links(cx, on_host)].concat() {
+        let mut faults = [self.lost_addresses(cx, on_host), lost_links(cx, on_host)].concat();
+        faults.extend(unassigned_address(
+            recorded_addresses(cx),
+            &cx.seat.listen,
+            on_host,
+        ));
+        for fault in faults {
             let known = before.iter().find(|(known, _)| *known == fault);
             let since = known.map_or_else(now, |(_, since)| *since);
             if self.own.iter().all(|(other, _)| *other != fault) {
@@ -200,6 +206,34 @@ fn is_missing(on_host: &[HostAddress], address: IpAddr) -> bool {
     !on_host.is_empty() && !address.is_unspecified() && !on_host.iter().any(has)
 }
 
+/// Returns this node's addresses in the database, unless its replica may be stale.
+fn recorded_addresses(cx: &Context) -> &[String] {
+    if !matches!(
+        cx.node.role(now()),
+        Role::Member { .. } | Role::Owner { .. }
+    ) {
+        return &[];
+    }
+    let mut nodes = cx.node.views().nodes.values();
+    let own = nodes.find(|node| node.number == cx.me && !node.evicted);
+    own.map_or(&[], |own| &own.addresses)
+}
+
+/// Returns a fault if the node cannot move from `listen` to the `recorded` addresses.
+fn unassigned_address(
+    recorded: &[String],
+    listen: &[SocketAddr],
+    on_host: &[HostAddress],
+) -> Option<Fault> {
+    let mut recorded = recorded.iter().filter_map(|text| text.parse().ok());
+    let lacking =
+        recorded.find(|one: &SocketAddr| !listen.contains(one) && is_missing(on_host, one.ip()))?;
+    Some(Fault::AddressUnassigned {
+        address: lacking.ip().to_string(),
+        listens: listen.iter().map(ToString::to_string).collect(),
+    })
+}
+
 fn network_name(cx: &Context, address: IpAddr) -> Option<String> {
     let network = cx.node.views().network_of(address);
     network.map(|network| network.name.clone())
@@ -265,4 +299,32 @@ fn is_mine_to_report(cx: &Context, on_host: &[HostAddress], link: &Link) -> bool
     };
     let network = cx.node.views().network_of(link.address.ip());
     is_my_turn && !network.is_some_and(is_explained)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Fault, HostAddress, unassigned_address};
+
+    #[test]
+    fn a_recorded_address_is_reported_only_if_the_node_cannot_move_there() {
+        let on_host = ["10.1.0.2", "10.1.0.3"].map(|address| HostAddress {
+            interface: "eth0".to_owned(),
+            address: address.parse().unwrap(),
+            prefix: "10.1.0.0/24".parse().unwrap(),
+            fault: None,
+            is_loopback: false,
+            is_single: false,
+        });
+        let listens = ["10.1.0.2:3343", "10.2.0.2:3343"].map(str::to_owned);
+        let listen = listens.each_ref().map(|text| text.parse().unwrap());
+        let fault = |recorded: &str| unassigned_address(&[recorded.to_owned()], &listen, &on_host);
+        assert_eq!(fault("10.1.0.3:3343"), None);
+        // A lost address in use has a fault of its own.
+        assert_eq!(fault("10.2.0.2:3343"), None);
+        let expected = Fault::AddressUnassigned {
+            address: "10.1.0.22".to_owned(),
+            listens: listens.to_vec(),
+        };
+        assert_eq!(fault("10.1.0.22:3343"), Some(expected));
+    }
 }

@@ -2,8 +2,8 @@
 //! complete.
 
 use crate::base::changes::{Goal, ParsedChange};
-use crate::base::clock;
-use crate::membership::readdress::set_node_verb;
+use crate::base::{Context, clock};
+use crate::membership::readdress::{refuse_taken_address, set_node_verb};
 use crate::requests::configuration::verb_of;
 use quorum_api::admin::Problem;
 use quorum_api::requests::{
@@ -116,7 +116,8 @@ pub(crate) fn pause_node(PauseNode { node, keep }: PauseNode) -> ParsedChange {
     Ok((Verb::PauseNode { node, keep }, goal))
 }
 
-pub(crate) fn set_node(request: SetNode) -> ParsedChange {
+pub(crate) fn set_node(cx: &Context, request: SetNode) -> ParsedChange {
+    refuse_taken_address(cx.node.views().nodes.values(), &request)?;
     Ok((set_node_verb(request)?, None))
 }
 

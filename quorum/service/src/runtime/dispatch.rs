@@ -197,7 +197,7 @@ impl Service {
             Kind::ClearResource => Change(|_, ask| changes::clear_resource(ask.read()?)),
             Kind::FollowFiles => Change(|_, ask| changes::follow_files(ask.read()?)),
             Kind::UnfollowFiles => Change(|_, ask| changes::unfollow_files(ask.read()?)),
-            Kind::SetNode => Change(|_, ask| changes::set_node(ask.read()?)),
+            Kind::SetNode => Change(|s, ask| changes::set_node(&s.cx, ask.read()?)),
             Kind::SetWatchdog => Change(|_, ask| watchdog::set(ask.read()?)),
             Kind::TestWatchdog => Change(|s, ask| watchdog::test(&s.cx, &s.hosting, ask.read()?)),
             Kind::RemoveWatchdog => Change(|_, ask| watchdog::remove(ask.read()?)),

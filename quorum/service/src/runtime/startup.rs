@@ -274,6 +274,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             records,
             unsent: UnsentMessages::default(),
             refused_by: crate::base::refusals::Refusals::default(),
+            excluded: crate::base::excluded::Excluded::load(&places.state),
             has_left_alone: false,
             exit: Exit::default(),
             changes: crate::base::changes::Changes::default(),

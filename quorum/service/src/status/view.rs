@@ -244,7 +244,12 @@ fn machine_conditions(
     if node.is_isolated() && !node.waits_for_link() && nodes.len() > 1 {
         found.push(NodeDetails::Isolated.about(&status.seen_by));
     }
-    found.extend(nodes::offline(node, nodes, now));
+    // So has a node that a recovery went without.
+    let is_new = |one: &Condition| {
+        let mut known = known.iter();
+        !known.any(|other| other.kind == one.kind && other.subject == one.subject)
+    };
+    found.extend(nodes::offline(node, nodes, now).filter(is_new));
     found.extend(nodes::lagging(node, now));
     found
 }

@@ -15,6 +15,8 @@ pub(crate) enum NodeDetails {
         cluster: String,
     },
     Rejects,
+    /// The node rejects this machine although an owner vouches for it.
+    Outdated,
     ChangeQueued {
         command: String,
         is_sent: bool,
@@ -24,6 +26,8 @@ pub(crate) enum NodeDetails {
     NeverConnected,
     Behind,
     Offline,
+    /// The node is offline, and a recovery on this machine went without it.
+    Excluded,
     Lagging {
         port: u16,
     },
@@ -118,11 +122,11 @@ impl NodeDetails {
     pub(super) const fn kind(&self) -> Kind {
         match self {
             Self::HasLeft { .. } | Self::Evicted { .. } => Kind::HasLeft,
-            Self::Rejects => Kind::Rejected,
+            Self::Rejects | Self::Outdated => Kind::Rejected,
             Self::ChangeQueued { .. } => Kind::ChangeQueued,
             Self::Isolated | Self::NeverConnected => Kind::Isolated,
             Self::Behind => Kind::Behind,
-            Self::Offline => Kind::NodeOffline,
+            Self::Offline | Self::Excluded => Kind::NodeOffline,
             Self::Lagging { .. } => Kind::NodeLagging,
             Self::TooOld { .. } => Kind::NodeTooOld,
             Self::OwnsWhileAbsent { .. } | Self::MarkedAbsent { .. } => Kind::MarkedAbsent,
@@ -173,6 +177,10 @@ impl NodeDetails {
             ),
             Self::Behind => Status::BEHIND.to_owned(),
             Self::Offline => format!("{name} is offline"),
+            Self::Excluded => format!("{name} is offline and was excluded from a recovery"),
+            Self::Outdated => {
+                format!("{name} is running with an outdated key or database, as after a restore")
+            }
             Self::Lagging { port } => format!(
                 "{name} is not receiving changes, so it cannot be assigned new groups: check \
                  the MTU, and that UDP port {port} is open between that node and the owner"

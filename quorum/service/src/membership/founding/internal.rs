@@ -49,6 +49,15 @@ pub fn recover_without_aptpl(recovery: &mut Recovery, wwid: String) -> Result<()
     recovery.accept_no_aptpl(wwid)
 }
 
+/// Records that the recovery goes without `nodes`, so that this machine does not advise starting
+/// them.
+///
+/// # Errors
+/// When the state directory cannot be written.
+pub fn record_excluded(recovery: &Recovery, nodes: &[String]) -> Result<(), FoundingError> {
+    recovery.exclude(nodes)
+}
+
 /// Returns the cluster's settings in the replica that is being recovered.
 #[must_use]
 pub fn recovered_cluster(recovery: &Recovery) -> &Cluster {

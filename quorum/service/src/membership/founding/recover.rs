@@ -5,6 +5,7 @@
 //! replicas aside and adopt the new history.
 
 use super::{DiskError, FoundingError, LogLabel, LogOnDisk, Overwrite, begin_history, now_ms};
+use crate::base::excluded::Excluded;
 use crate::base::store;
 use crate::base::store::Store;
 use crate::membership::links::listed_peers;
@@ -134,6 +135,11 @@ impl Recovery {
         let running = find_running_peer(&identity, &peers)?;
         let node = views.nodes.values().find(|one| Some(one.number) == running);
         Ok(node.map(|one| one.name.clone()))
+    }
+
+    pub(super) fn exclude(&self, nodes: &[String]) -> Result<(), FoundingError> {
+        Excluded::record(&self.places.state, &self.replica, nodes)
+            .map_err(FoundingError::from_state_io_error(&self.places))
     }
 
     pub(super) fn accept_no_aptpl(&mut self, wwid: String) -> Result<(), FoundingError> {

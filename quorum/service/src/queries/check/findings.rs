@@ -34,6 +34,8 @@ pub(super) struct Comparison<'a> {
     pub(super) replies: BTreeMap<String, CheckReply>,
     /// The names of the current members.
     pub(super) online: BTreeSet<String>,
+    /// The nodes that must not start with their old state.
+    pub(super) excluded: BTreeSet<String>,
     /// Whether the comparing node is the owner or has a lease from it.
     pub(super) has_owner: bool,
     /// Whether a change of the profile is open, during which the nodes' profiles may differ.
@@ -138,6 +140,12 @@ impl Comparison<'_> {
                     return Issue(text, next);
                 }
                 let text = format!("{name} is unreachable and was not checked");
+                if self.excluded.contains(name) {
+                    let next = format!(
+                        "qctl status   (shows how to replace {name}, which must not start with its old state)"
+                    );
+                    return Issue(text, next);
+                }
                 if !self.has_owner {
                     return Issue(text, crate::base::conditions::CHECK_ELSEWHERE.to_owned());
                 }
@@ -413,6 +421,7 @@ mod tests {
             times: &ClusterTimes::of(Profile::Default, Mode::Persistent),
             replies: answers.into(),
             online: BTreeSet::new(),
+            excluded: BTreeSet::new(),
             has_owner: true,
             is_profile_changing: false,
             programs: BTreeMap::new(),
@@ -499,6 +508,7 @@ mod tests {
             times: &ClusterTimes::of(Profile::Default, Mode::Persistent),
             replies: [("a".to_owned(), answer)].into(),
             online: BTreeSet::new(),
+            excluded: BTreeSet::new(),
             has_owner: true,
             is_profile_changing: false,
             programs: BTreeMap::new(),

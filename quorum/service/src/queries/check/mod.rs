@@ -208,7 +208,7 @@ fn compare_self_checks(
     let online = members.map(|one| cx.name_of(one)).collect();
     let (views, versions) = (cx.node.views().clone(), versions.document(cx, hosting));
     let (cluster, seen_by) = (cx.seat.name.clone(), cx.name_of(cx.me));
-    let has_owner = cx.facts().has_owner;
+    let (has_owner, excluded) = (cx.facts().has_owner, cx.excluded_nodes());
     let is_profile_changing = crate::membership::profile::open_change(&cx.node, now()).is_some();
     let assess = sources.assessment(clock());
     move || {
@@ -217,6 +217,7 @@ fn compare_self_checks(
             times: &times,
             replies: answers,
             online,
+            excluded,
             has_owner,
             is_profile_changing,
             versions,

@@ -20,6 +20,12 @@ pub(crate) enum Fault {
         /// All addresses that the node would have if it adopted the new one.
         addresses: Vec<String>,
     },
+    /// The database has an address for the node that the host lacks, so the node keeps its own.
+    AddressUnassigned {
+        address: String,
+        /// The addresses at which the node listens instead.
+        listens: Vec<String>,
+    },
     LinkDown {
         network: Option<String>,
         why: String,
@@ -48,6 +54,9 @@ impl Describe for Fault {
             Self::AddressReplaced { address, .. } => {
                 format!("{node} no longer has the address {address}")
             }
+            Self::AddressUnassigned { address, .. } => {
+                format!("{node} does not have the address {address} that is recorded for it")
+            }
             Self::LinkDown { network, why } => {
                 format!("{node} is disconnected from {} ({why})", name(network))
             }
@@ -71,6 +80,10 @@ impl Describe for Fault {
             Self::AddressReplaced { addresses, .. } => format!(
                 "restore it, or run on {node}: qctl cluster start --address {}",
                 addresses.join(" --address ")
+            ),
+            Self::AddressUnassigned { listens, .. } => format!(
+                "assign it, or run: qctl node set {node} address={}",
+                listens.join(",")
             ),
             Self::LinkDown { .. } => "repair the link".to_owned(),
             Self::Unreachable { .. } => "check the switch, the VLAN and the firewalls".to_owned(),
