@@ -186,6 +186,32 @@ fn a_field_of_a_later_version_is_skipped() {
 }
 
 #[test]
+fn findings_cross_between_this_version_and_0_1_5() {
+    #[derive(PartialEq, Debug, minicbor::Encode, minicbor::Decode)]
+    struct Released {
+        #[n(0)]
+        networks: BTreeMap<String, Interface>,
+        #[n(1)]
+        references: BTreeMap<String, Reach>,
+        #[n(2)]
+        gaps: BTreeMap<Gap, String>,
+        #[n(3)]
+        is_https_down: bool,
+    }
+    let common = report_with_every_fact().findings;
+    let full = Findings {
+        failed_rehearsals: ["x".to_owned()].into(),
+        slow_changes: ["y".to_owned()].into(),
+        ..common.clone()
+    };
+    // The number stands for the fields that follow in a report.
+    let (old, next): (Released, u8) = minicbor::decode(&wire::to_bytes(&(full, 7_u8))).unwrap();
+    assert_eq!(next, 7);
+    let back: Findings = minicbor::decode(&wire::to_bytes(&old)).unwrap();
+    assert_eq!(back, common);
+}
+
+#[test]
 fn older_nodes_get_the_words_that_they_know() {
     let state = NodeState::from(&report_with_every_fact());
     for (group, resource, text) in [

@@ -28,7 +28,7 @@ use super::errno;
 use super::sg_queue::{self, Queue};
 use super::sysfs::{self, Roots};
 use crate::device::{Completion, Data, Device, DeviceError, ResetError};
-use crate::internal::harmless::changes_no_block;
+use crate::internal::harmless::{changes_no_block, keeps_registration};
 use crate::reservation::{ResetScope, Unsent};
 use crate::wire::cdb::{Cdb, opcode};
 use crate::wire::sense::{Sense, key};
@@ -146,7 +146,8 @@ fn device_timeout(file: &File) -> Option<Duration> {
 
 /// Returns the kernel timeout of a command whose caller waits for `bound`.
 fn kernel_timeout_ms(cdb: &Cdb, data: &Data<'_>, bound: Duration, of_device: Duration) -> u32 {
-    let is_change = matches!(data, Data::Out(bytes) if !changes_no_block(cdb, bytes))
+    let is_harmless = |bytes| changes_no_block(cdb, bytes) || keeps_registration(cdb, bytes);
+    let is_change = matches!(data, Data::Out(bytes) if !is_harmless(bytes))
         || matches!(
             cdb.as_bytes()[0],
             opcode::RESERVE_6 | opcode::RESERVE_10 | opcode::RELEASE_6 | opcode::RELEASE_10
@@ -529,6 +530,27 @@ mod tests {
             let cdb = Cdb::new(&[code, 0, 0, 0, 0, 0, 0, 0, 0, 0]).unwrap();
             let (bound, of_device) = (Duration::from_millis(bound_ms), Duration::from_secs(240));
             assert_eq!(kernel_timeout_ms(&cdb, &data, bound, of_device), expected);
+        }
+    }
+
+    #[test]
+    fn only_a_key_that_replaces_itself_has_the_timeout_of_the_device() {
+        // The service actions 0, 4 and 6 are REGISTER, PREEMPT and REGISTER AND IGNORE EXISTING KEY.
+        for (action, old, new, expected) in [
+            (0, 7, 7, 240_000),
+            (0, 0, 7, 2_000),
+            (0, 7, 0, 2_000),
+            (0, 0, 0, 2_000),
+            (4, 7, 7, 2_000),
+            (6, 7, 7, 2_000),
+        ] {
+            let code = opcode::PERSISTENT_RESERVE_OUT;
+            let cdb = Cdb::new(&[code, action, 0, 0, 0, 0, 0, 0, 24, 0]).unwrap();
+            let mut list = [0; 24];
+            (list[7], list[15]) = (old, new);
+            let (bound, of_device) = (Duration::from_millis(100), Duration::from_secs(240));
+            let timeout = kernel_timeout_ms(&cdb, &Data::Out(&list), bound, of_device);
+            assert_eq!(timeout, expected, "{action} {old} {new}");
         }
     }
 

@@ -17,6 +17,7 @@ use quorum_protocol::tenancy::DiskAccessRight;
 use scsi::disk::Disk;
 use scsi::disk::internal::NewPaths;
 use scsi::internal::fence::is_lio;
+use scsi::internal::harmless::is_direct;
 use scsi::reservation::Key;
 use std::io;
 use std::sync::Arc;
@@ -54,6 +55,7 @@ pub(crate) fn start_on_disk(
     let traits = PathTraits {
         may_grow: new_paths.is_some(),
         confuses_sessions: is_lio(&disk.identity),
+        may_hide_paths: (disk.paths.iter()).any(|path| !is_direct(path.way, &disk.identity)),
     };
     let path_count = config.paths;
     let (mut names, mut handles) = (Vec::new(), Vec::new());

@@ -298,6 +298,7 @@ impl Arbiter {
             traits: PathTraits {
                 may_grow: false,
                 confuses_sessions: false,
+                may_hide_paths: true,
             },
             has_old_writes: false,
             follows_old_version: false,

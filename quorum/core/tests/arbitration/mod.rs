@@ -16,6 +16,7 @@ const fn plain_setup(config: Config) -> Setup {
         path_traits: PathTraits {
             may_grow: false,
             confuses_sessions: false,
+            may_hide_paths: false,
         },
         lineage: None,
         has_old_writes: false,

@@ -58,6 +58,8 @@ pub struct PathTraits {
     /// Whether the target takes any session of the holder's iSCSI name and portal group for the
     /// holder, registered or not. LIO does, because it compares only four bytes of the ISID.
     pub confuses_sessions: bool,
+    /// Whether a hypervisor or a multipath map may repeat a REGISTER on paths of its own.
+    pub may_hide_paths: bool,
 }
 
 impl Setup {
@@ -81,6 +83,7 @@ impl Setup {
             path_traits: PathTraits {
                 may_grow: false,
                 confuses_sessions: false,
+                may_hide_paths: false,
             },
             lineage: None,
             has_old_writes: false,

@@ -16,10 +16,11 @@ use quorum_core::views::DiskPlace;
 use quorum_net::hosted::DiskName;
 use scsi::device::Data;
 use scsi::disk::internal::has_name;
-use scsi::disk::{Disk, Path, Purpose};
+use scsi::disk::{Disk, Identity, Path, Purpose};
 use scsi::reservation::{Answer, Verb};
 use scsi::wire::cdb::Command;
 use scsi::wire::status::Status;
+use scsi::wire::vpd::{DEVICE_IDENTIFICATION, DeviceIdentification};
 use std::time::Duration;
 
 /// Timeout for opening the disk, and for the command that checks an open session.
@@ -30,6 +31,9 @@ const SESSION_AGE_MAX: Duration = Duration::from_mins(5);
 
 /// Length of the mandatory part of the standard INQUIRY data.
 const INQUIRY_BYTES: u16 = 36;
+
+/// Length requested for the page with a disk's names.
+const NAMES_BYTES: u16 = 1024;
 
 /// The open disk, if there is one. Any thread may drop it.
 #[derive(Default)]
@@ -53,7 +57,7 @@ impl StandbySession {
         if let Some(open) = &mut self.0
             && open.names == names
             && now() < open.expires_at
-            && open.disk.paths.iter_mut().any(|path| responds(path, mode))
+            && is_still(&mut open.disk, &place.wwid, mode)
         {
             return Ok(open.disk.name.clone());
         }
@@ -126,6 +130,27 @@ fn open(finder: &Finder, place: &DiskPlace, name: &str) -> Result<Disk, String> 
     Ok(disk)
 }
 
+/// Returns whether a path responds, and still leads to the disk `wwid`. An array can put another
+/// disk behind a LUN without ending the session.
+fn is_still(disk: &mut Disk, wwid: &str, mode: Mode) -> bool {
+    let mut paths = disk.paths.iter_mut();
+    let Some(path) = paths.find_map(|path| responds(path, mode).then_some(path)) else {
+        return false;
+    };
+    let mut page = || {
+        DeviceIdentification::parse(&inquire(path, Some(DEVICE_IDENTIFICATION), NAMES_BYTES)?).ok()
+    };
+    let is_it = |page: DeviceIdentification| {
+        let identity = Identity {
+            wwid: page.wwid(),
+            names: page.names(),
+            ..Identity::default()
+        };
+        has_name(&identity, wwid)
+    };
+    !is_wwid(wwid) || page().is_some_and(is_it)
+}
+
 /// Sends one short command. Under SCSI-2 it must not clear the unit attention of a reset.
 fn responds(path: &mut Path, mode: Mode) -> bool {
     if mode == Mode::Persistent {
@@ -134,15 +159,42 @@ fn responds(path: &mut Path, mode: Mode) -> bool {
         // Some targets refuse even this command to a nexus that is not registered.
         return matches!(answer, Answer::Done(_) | Answer::Conflict { .. });
     }
+    inquire(path, None, INQUIRY_BYTES).is_some()
+}
+
+/// Returns the INQUIRY data of a LUN that is mapped. The command clears no unit attention.
+fn inquire(path: &mut Path, vpd: Option<u8>, allocation_length: u16) -> Option<Vec<u8>> {
     let inquiry = Command::Inquiry {
-        vpd: None,
-        allocation_length: INQUIRY_BYTES,
+        vpd,
+        allocation_length,
     };
-    let mut data = [0; INQUIRY_BYTES as usize];
-    let done = path
-        .device
-        .as_mut()
-        .map(|device| device.execute(&inquiry.cdb(), Data::In(&mut data), TIMEOUT));
+    let (device, mut data) = (path.device.as_mut()?, vec![0; allocation_length.into()]);
+    let done = device.execute(&inquiry.cdb(), Data::In(&mut data), TIMEOUT);
+    let done = done.ok().filter(|done| done.status == Status::GOOD)?;
+    data.truncate(done.transferred);
     // The PERIPHERAL QUALIFIER is set for a LUN that is no longer mapped.
-    matches!(done, Some(Ok(done)) if done.status == Status::GOOD) && data[0] >> 5 == 0
+    (data.first()? >> 5 == 0).then_some(data)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Mode, is_still};
+    use scsi::disk::{Options, open};
+
+    #[test]
+    fn a_kept_session_notices_another_disk_behind_its_lun() {
+        let dir = std::env::temp_dir().join(format!("qctl-swapped-{}", std::process::id()));
+        std::fs::create_dir_all(&dir).unwrap();
+        for mode in [Mode::Persistent, Mode::Spc2] {
+            let [mut kept, other] = ["kept", "other"].map(|file| {
+                let name = format!("emu:{}/{file}?nexus=b", dir.display());
+                open(&name, &Options::default()).unwrap()
+            });
+            let wwid = kept.identity.wwid.clone().unwrap();
+            assert!(is_still(&mut kept, &wwid, mode));
+            kept.paths = other.paths;
+            assert!(!is_still(&mut kept, &wwid, mode));
+        }
+        std::fs::remove_dir_all(&dir).unwrap();
+    }
 }

@@ -107,6 +107,9 @@ impl DiskProbe {
                     disks.on_disk_seen(cx, &name, &place.wwid);
                 }
                 self.failure = None;
+                let set = cx.node.views().cluster.disks.as_ref();
+                let is_held = set.is_none_or(|set| set.responds(&place.wwid));
+                self.rehearsal.expect_holder(is_held, &cx.times.arbitration);
                 pass.into_iter()
                     .for_each(|pass| self.rehearsal.record(at, pass));
             }

@@ -87,6 +87,7 @@ impl Program {
         path_traits: PathTraits {
             may_grow: false,
             confuses_sessions: false,
+            may_hide_paths: false,
         },
         guards: InternalGuards::ALL_ON,
     };

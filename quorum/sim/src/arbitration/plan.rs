@@ -220,6 +220,7 @@ impl Plan {
         program.path_traits = PathTraits {
             may_grow: rng.chance(500),
             confuses_sessions: self.behaviour == Behaviour::Lio && rng.chance(300),
+            may_hide_paths: false,
         };
         let limit = rng.pick(&[self.times.challenge_wait * 12, Duration::from_secs(90)]);
         // In some worlds, one node lacks the option.

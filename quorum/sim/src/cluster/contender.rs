@@ -175,6 +175,7 @@ impl World {
             path_traits: PathTraits {
                 may_grow: self.san.is_map,
                 confuses_sessions: false,
+                may_hide_paths: false,
             },
             lineage: Some(lineage),
             has_old_writes,
@@ -186,6 +187,7 @@ impl World {
             announces_withdrawal: false,
             former_keys: Vec::new(),
             shortens_hand_over: true,
+            rehearses_changes: true,
             guards: InternalGuards::ALL_ON,
         }
     }

@@ -190,10 +190,18 @@ impl World {
             }
             (Step::Read, Some((Affected::Transfers, _))) => Some(Cause::Refused("READ".into())),
             (Step::Read, Some((Affected::LargeReads, _))) => Some(lost),
-            (Step::Write, _) if is_write_protected => Some(Cause::WriteProtected),
+            (Step::Writable, _) if is_write_protected => Some(Cause::WriteProtected),
             // The stand-in's data travels like a write's, but the disk is not asked to store it.
             (Step::Write, Some((Affected::LargeWrites | Affected::Writes, true))) => Some(lost),
-            (Step::Read | Step::Write | Step::Change | Step::Barrier | Step::Flush, _) => None,
+            (
+                Step::Read
+                | Step::Writable
+                | Step::Write
+                | Step::Change
+                | Step::Barrier
+                | Step::Flush,
+                _,
+            ) => None,
         };
         let slow = (took > bound).then_some(Cause::Slow { took, bound });
         cause

@@ -15,6 +15,7 @@
 use super::device::Nexus;
 use super::identify::{Connected, Detail, Login};
 use crate::device::DeviceError;
+use crate::disk::Identity;
 use crate::disk::attempt::{Attempt, Progress, STRAGGLER_WAIT};
 use crate::disk::internal::has_name;
 use crate::reservation::Unsent;
@@ -132,7 +133,7 @@ impl Nexus {
 
     /// Takes over a session, unless it leads to another unit.
     fn adopt(&mut self, Connected { nexus, identity }: Connected) -> Result<(), String> {
-        if !self.wwid.iter().all(|wwid| has_name(&identity, wwid)) {
+        if !is_expected(self.wwid.as_deref(), &identity) {
             return Err(match identity.wwid {
                 Some(other) => format!("the portal serves a different disk, {other}"),
                 None => "the portal serves no logical unit that reports a WWID".to_owned(),
@@ -154,5 +155,27 @@ impl Nexus {
         if let (Some(link), Some(background)) = (&mut self.link, &self.background) {
             link.token = Some(background.sessions.token());
         }
+    }
+}
+
+/// Returns whether a unit has the known WWID among its names, or has none if none is known.
+fn is_expected(known: Option<&str>, identity: &Identity) -> bool {
+    known.map_or(identity.wwid.is_none(), |wwid| has_name(identity, wwid))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Identity, is_expected};
+
+    #[test]
+    fn a_session_without_a_wwid_adopts_no_disk_that_has_one() {
+        let named = Identity {
+            wwid: Some("naa.1".to_owned()),
+            ..Identity::default()
+        };
+        assert!(!is_expected(None, &named));
+        assert!(is_expected(None, &Identity::default()));
+        assert!(is_expected(Some("naa.1"), &named));
+        assert!(!is_expected(Some("naa.1"), &Identity::default()));
     }
 }

@@ -17,8 +17,8 @@ mod writes;
 
 pub use reads::ReadProbe;
 pub use reserving::{PendingProof, prove_on_unused_disk, prove_while_reserving};
-pub(super) use writes::probe_path;
 pub use writes::probe_writes;
+pub(super) use writes::{WriteProtected, probe_path};
 
 use scsi::disk::{AccessMethod, Disk, Identity};
 

@@ -3,11 +3,14 @@
 //! It is a WRITE of no blocks, or a flush on NVMe. Linux's target admits every command without
 //! data, so an admission is confirmed by a COMPARE AND WRITE. That command's two halves are equal,
 //! so it changes nothing even if the block matches.
+//!
+//! Neither command can pause a guest. QEMU completes a WRITE of no blocks itself, and passes the
+//! status of COMPARE AND WRITE on without applying its error policy.
 
 use super::{ADMISSIONS_MAX, Exclusion};
 use crate::internal::block_commands::{BlockCommands, CommandError};
 use quorum_protocol::arbitration::{KeyParts, NodeNumber};
-use scsi::device::Data;
+use scsi::device::{Completion, Data};
 use scsi::disk::{AccessMethod, Disk, Path};
 use scsi::internal::read_state;
 use scsi::wire::cdb::{Access, BlockRange, Command};
@@ -18,11 +21,27 @@ use std::time::Duration;
 /// A byte that fills neither a partition table nor a superblock.
 const UNLIKELY_BYTE: u8 = 0xa5;
 
+/// The disk has answered a probe with DATA PROTECT.
+pub(crate) struct WriteProtected;
+
+/// Why a probe was not admitted.
+enum Obstacle {
+    Command(CommandError),
+    WriteProtected,
+}
+
+impl From<CommandError> for Obstacle {
+    fn from(error: CommandError) -> Self {
+        Self::Command(error)
+    }
+}
+
 /// Probes every path of `node` to a disk that another node holds. One open path disproves the disk,
 /// and a path that does not work is left out.
 pub fn probe_writes(disk: &mut Disk, node: NodeNumber, timeout: Duration) -> Exclusion {
     let paths = disk.paths.chunks_mut(1);
-    let verdicts = paths.map(|path| probe_path(path, node, timeout));
+    let protected = |WriteProtected| Exclusion::Unproven("it is write-protected".to_owned());
+    let verdicts = paths.map(|path| probe_path(path, node, timeout).unwrap_or_else(protected));
     let weightiest = verdicts.max_by_key(|verdict| match verdict {
         Exclusion::Unproven(_) => 0,
         Exclusion::Proven => 1,
@@ -32,15 +51,20 @@ pub fn probe_writes(disk: &mut Disk, node: NodeNumber, timeout: Duration) -> Exc
 }
 
 /// Like [`probe_writes`], for the one path in `path`.
-pub(crate) fn probe_path(path: &mut [Path], node: NodeNumber, timeout: Duration) -> Exclusion {
-    let mut verdicts = (0..ADMISSIONS_MAX).map(|_| match expect_admission(path, node, timeout) {
-        Ok(()) => Exclusion::Disproven,
-        Err(CommandError::Conflict) => Exclusion::Proven,
-        Err(CommandError::Failed(why)) => Exclusion::Unproven(why),
-    });
-    verdicts
-        .find(|verdict| *verdict != Exclusion::Disproven)
-        .unwrap_or(Exclusion::Disproven)
+pub(crate) fn probe_path(
+    path: &mut [Path],
+    node: NodeNumber,
+    timeout: Duration,
+) -> Result<Exclusion, WriteProtected> {
+    for _ in 0..ADMISSIONS_MAX {
+        return match expect_admission(path, node, timeout) {
+            Ok(()) => continue,
+            Err(Obstacle::Command(CommandError::Conflict)) => Ok(Exclusion::Proven),
+            Err(Obstacle::Command(CommandError::Failed(why))) => Ok(Exclusion::Unproven(why)),
+            Err(Obstacle::WriteProtected) => Err(WriteProtected),
+        };
+    }
+    Ok(Exclusion::Disproven)
 }
 
 /// Succeeds if the path can write although nothing entitles it to.
@@ -48,8 +72,8 @@ fn expect_admission(
     path: &mut [Path],
     node: NodeNumber,
     timeout: Duration,
-) -> Result<(), CommandError> {
-    let inconclusive = |why: &str| CommandError::Failed(why.to_owned());
+) -> Result<(), Obstacle> {
+    let inconclusive = |why: &str| Obstacle::from(CommandError::Failed(why.to_owned()));
     let state = |path: &mut [Path]| {
         read_state(path, timeout)
             .map_err(|why| inconclusive(&format!("its reservation cannot be read: {why}")))
@@ -73,7 +97,7 @@ fn expect_admission(
 }
 
 /// Returns whether the disk executed a write command that carried data.
-fn send_probes(path: &mut [Path], timeout: Duration) -> Result<bool, CommandError> {
+fn send_probes(path: &mut [Path], timeout: Duration) -> Result<bool, Obstacle> {
     let (range, access) = (BlockRange::new(0, 0), Access::default());
     let without_data = if path[0].way == AccessMethod::Nvme {
         Command::SynchronizeCache {
@@ -84,7 +108,7 @@ fn send_probes(path: &mut [Path], timeout: Duration) -> Result<bool, CommandErro
         Command::Write { range, access }
     };
     let mut commands = BlockCommands::new(path, timeout);
-    let _not_refused = commands.send(&without_data, Data::None)?;
+    check_writable(&commands.send(&without_data, Data::None)?)?;
     let halves = vec![UNLIKELY_BYTE; 2 * commands.geometry()?.block_bytes as usize];
     let done = commands.send(
         &Command::CompareAndWrite {
@@ -94,5 +118,13 @@ fn send_probes(path: &mut [Path], timeout: Duration) -> Result<bool, CommandErro
         },
         Data::Out(&halves),
     )?;
+    check_writable(&done)?;
     Ok(done.status == Status::GOOD || done.sense.is_some_and(|sense| sense.key == key::MISCOMPARE))
+}
+
+fn check_writable(done: &Completion) -> Result<(), Obstacle> {
+    if done.sense.is_some_and(|it| it.key == key::DATA_PROTECT) {
+        return Err(Obstacle::WriteProtected);
+    }
+    Ok(())
 }

@@ -4,6 +4,7 @@
 //!
 //! Invariants:
 //! * No stand-in changes a block, a registration or the reservation, even on an open disk.
+//! * No stand-in is sent whose expected answer could make a hypervisor pause its guest.
 //! * The disk is not the arbiter's. Over iSCSI, a transfer that is lost therefore blocks no session
 //!   that a challenge needs.
 
@@ -21,7 +22,6 @@ use quorum_protocol::arbitration::NodeNumber;
 use quorum_protocol::arbitration::internal::rehearsal::{Finding, Rehearsal, Step};
 use quorum_protocol::times::Times;
 use scsi::disk::Disk;
-use scsi::internal::fence::is_lio;
 use stand_ins::PathPass;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -60,9 +60,8 @@ pub fn rehearse(rehearsal: &mut Rehearsal, disk: &mut Disk, plan: &Plan) -> Sess
 
 /// Like [`rehearse`], but returns the findings of `steps` instead of recording them.
 pub fn run_pass(steps: &[Step], disk: &mut Disk, plan: &Plan) -> (Vec<Finding>, Session) {
-    let is_lio = is_lio(&disk.identity);
-    let paths = disk.paths.iter_mut();
-    let passes = Vec::from_iter(paths.map(|path| Mutex::new(PathPass::new(path, plan, is_lio))));
+    let (paths, identity) = (disk.paths.iter_mut(), &disk.identity);
+    let passes = Vec::from_iter(paths.map(|path| Mutex::new(PathPass::new(path, plan, identity))));
     let run = |pass: &Mutex<PathPass<'_>>| {
         let mut pass = pass.lock().unwrap_or_else(PoisonError::into_inner);
         (pass.run(steps), pass.is_wedged)

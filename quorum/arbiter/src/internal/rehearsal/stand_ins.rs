@@ -2,10 +2,10 @@
 
 use super::Plan;
 use crate::internal::block_commands::Geometry;
-use crate::internal::exclusion::{Exclusion, probe_path};
+use crate::internal::exclusion::{Exclusion, WriteProtected, probe_path};
 use quorum_protocol::arbitration::NodeNumber;
 use quorum_protocol::arbitration::internal::rehearsal::{Cause, Finding, Outcome, Reason, Step};
-use scsi::disk::Path;
+use scsi::disk::{Identity, Path};
 use scsi::internal::busy;
 use scsi::internal::transient::Transient;
 use scsi::reservation::{Answer, Exchange, Refusal, Reply, Verb};
@@ -18,7 +18,9 @@ const PATIENCE_MIN: Duration = Duration::from_secs(2);
 pub(super) struct PathPass<'a> {
     pub(super) path: &'a mut Path,
     pub(super) plan: &'a Plan,
-    pub(super) is_lio: bool,
+    pub(super) identity: &'a Identity,
+    /// The first blocks of the disk, as this pass has read them.
+    pub(super) blocks: Vec<u8>,
     /// Whether the disk had a reservation at the start of the pass.
     is_held: bool,
     /// The disk's size, and the time of that short query.
@@ -28,11 +30,12 @@ pub(super) struct PathPass<'a> {
 }
 
 impl<'a> PathPass<'a> {
-    pub(super) const fn new(path: &'a mut Path, plan: &'a Plan, is_lio: bool) -> Self {
+    pub(super) const fn new(path: &'a mut Path, plan: &'a Plan, identity: &'a Identity) -> Self {
         Self {
             path,
             plan,
-            is_lio,
+            identity,
+            blocks: Vec::new(),
             is_held: false,
             size: None,
             is_wedged: false,
@@ -47,6 +50,7 @@ impl<'a> PathPass<'a> {
                 (Step::ReadState, _) => self.read_state(),
                 (Step::Nexus, Some(node)) => self.test_nexus(node),
                 (Step::Read, _) => self.read_blocks(),
+                (Step::Writable, _) => self.test_writable(),
                 (Step::Write, _) => self.send_blocks(),
                 (Step::Nexus, None) | (Step::Change | Step::Barrier | Step::Flush, _) => continue,
             };
@@ -107,11 +111,12 @@ impl<'a> PathPass<'a> {
         }
         let (began, patience) = (Instant::now(), self.patience());
         match probe_path(std::slice::from_mut(self.path), node, patience) {
-            Exclusion::Proven => Outcome::Proven {
+            Ok(Exclusion::Proven) => Outcome::Proven {
                 took: began.elapsed(),
             },
-            Exclusion::Disproven => Outcome::Failed(Cause::SharedNexus),
-            Exclusion::Unproven(why) => Outcome::Unproven(Reason::Inconclusive(why)),
+            Ok(Exclusion::Disproven) => Outcome::Failed(Cause::SharedNexus),
+            Ok(Exclusion::Unproven(why)) => Outcome::Unproven(Reason::Inconclusive(why)),
+            Err(WriteProtected) => Outcome::Failed(Cause::WriteProtected),
         }
     }
 }

@@ -1,16 +1,19 @@
-use super::{Plan, Session, rehearse};
+use super::{Plan, Session, rehearse, run_pass};
 use crate::host::now;
 use crate::lun::internal::TRANSFER_BYTES_MAX;
 use crate::test_dir::TestDir;
 use quorum_protocol::arbitration::internal::rehearsal::{
-    Cause, FAILURES_TO_CONFIRM, Outcome, Reason, Rehearsal,
+    Cause, FAILURES_TO_CONFIRM, Outcome, Reason, Rehearsal, Step,
 };
 use quorum_protocol::arbitration::{Mode, NodeNumber};
 use quorum_protocol::times::{Profile, Times};
 use scsi::device::{Completion, Data, Device, DeviceError, ResetError};
-use scsi::disk::{Disk, Options};
+use scsi::disk::{AccessMethod, Disk, Options};
 use scsi::reservation::{Answer, Key, RegisterOptions, ReservationType, ResetScope, Verb};
-use scsi::wire::cdb::Cdb;
+use scsi::wire::cdb::{Cdb, opcode};
+use scsi::wire::sense::Sense;
+use scsi::wire::status::Status;
+use std::sync::mpsc::channel;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -65,7 +68,7 @@ fn standby_proves_every_step_and_changes_nothing() {
     let before = state(&mut disk);
     let outcomes = outcomes(&mut disk, Session::Usable);
     let is_proven = |outcome: &&Outcome| matches!(outcome, Outcome::Proven { .. });
-    assert_eq!(outcomes.iter().filter(is_proven).count(), 4, "{outcomes:?}");
+    assert_eq!(outcomes.iter().filter(is_proven).count(), 5, "{outcomes:?}");
     assert_eq!(state(&mut disk), before);
 }
 
@@ -111,7 +114,7 @@ impl Device for BlackHole {
 #[test]
 fn lost_transfer_of_any_length_in_either_direction_fails() {
     let dir = held_disk("rehearsal-lost");
-    for (is_inbound, steps) in [(true, 2), (false, 3)] {
+    for (is_inbound, steps) in [(true, 2), (false, 4)] {
         for bytes in [16 << 10, TRANSFER_BYTES_MAX] {
             let mut disk = open(&dir, "b");
             let device = disk.paths[0].device.take().unwrap();
@@ -124,5 +127,102 @@ fn lost_transfer_of_any_length_in_either_direction_fails() {
             let lost = Outcome::Failed(Cause::LargeTransfers { bytes });
             assert_eq!((outcomes.len(), outcomes.last()), (steps, Some(&lost)));
         }
+    }
+}
+
+/// Answers the commands for which `reply` has a completion.
+struct Intercepted<F> {
+    device: Box<dyn Device>,
+    reply: F,
+}
+
+impl<F: FnMut(u8, &mut Data<'_>) -> Option<Completion> + Send> Device for Intercepted<F> {
+    fn execute(
+        &mut self,
+        cdb: &Cdb,
+        mut data: Data<'_>,
+        bound: Duration,
+    ) -> Result<Completion, DeviceError> {
+        let reply = (self.reply)(cdb.as_bytes()[0], &mut data);
+        reply.map_or_else(|| self.device.execute(cdb, data, bound), Ok)
+    }
+
+    fn reset(&mut self, _: ResetScope, _: bool, _: Duration) -> Result<(), ResetError> {
+        panic!("a rehearsal resets the disk");
+    }
+}
+
+/// Returns the outcome of `step` after the reads. `reply` gets each command's operation code.
+fn intercepted(
+    mut disk: Disk,
+    step: Step,
+    reply: impl FnMut(u8, &mut Data<'_>) -> Option<Completion> + Send + 'static,
+) -> Outcome {
+    let device = disk.paths[0].device.take().unwrap();
+    disk.paths[0].device = Some(Box::new(Intercepted { device, reply }));
+    let (mut findings, _) = run_pass(&[Step::ReadState, Step::Read, step], &mut disk, &PLAN);
+    assert_eq!(findings.len(), 3, "{findings:?}");
+    findings.remove(2).outcome
+}
+
+const fn completion(status: Status, sense: Option<Sense>, transferred: usize) -> Completion {
+    Completion {
+        status,
+        sense,
+        transferred,
+    }
+}
+
+#[test]
+fn only_a_direct_transport_gets_data_and_only_what_the_disk_holds() {
+    const STORED: u8 = 0x5a;
+    let dir = held_disk("rehearsal-guest");
+    for transport in ["iscsi", "fc", "virtio", "sas", "storvsc"] {
+        let mut disk = open(&dir, "b");
+        disk.paths[0].way = AccessMethod::SgIo;
+        disk.identity.transport = Some(transport.to_owned());
+        let (sender, sent) = channel();
+        let outcome = intercepted(disk, Step::Write, move |code, data| {
+            let bytes = match data {
+                Data::In(buffer) if code == opcode::READ_10 => {
+                    buffer.fill(STORED);
+                    buffer.len()
+                }
+                Data::Out(bytes) => {
+                    sender.send(bytes.iter().all(|it| *it == STORED)).unwrap();
+                    bytes.len()
+                }
+                Data::In(_) | Data::None => return None,
+            };
+            Some(completion(Status::GOOD, None, bytes))
+        });
+        let is_direct = matches!(transport, "iscsi" | "fc");
+        assert_eq!(matches!(outcome, Outcome::Proven { .. }), is_direct);
+        assert_eq!(matches!(outcome, Outcome::Unproven(_)), !is_direct);
+        let expected = if is_direct { vec![true; 3] } else { Vec::new() };
+        assert_eq!(Vec::from_iter(sent.try_iter()), expected, "{transport}");
+    }
+}
+
+#[test]
+fn refused_mode_sense_proves_nothing() {
+    let dir = held_disk("rehearsal-mode");
+    let outcome = intercepted(open(&dir, "b"), Step::Writable, |code, _| {
+        (code == opcode::MODE_SENSE_6).then_some(completion(Status::RESERVATION_CONFLICT, None, 0))
+    });
+    assert!(matches!(outcome, Outcome::Unproven(_)), "{outcome:?}");
+}
+
+#[test]
+fn data_protect_from_either_write_probe_fails() {
+    let dir = held_disk("rehearsal-protected");
+    for refused in [opcode::WRITE_10, opcode::COMPARE_AND_WRITE] {
+        let outcome = intercepted(open(&dir, "b"), Step::Nexus, move |code, _| {
+            let sense = Some(Sense::WRITE_PROTECTED);
+            let protected = completion(Status::CHECK_CONDITION, sense, 0);
+            let admitted = (code == opcode::WRITE_10).then_some(completion(Status::GOOD, None, 0));
+            (code == refused).then_some(protected).or(admitted)
+        });
+        assert_eq!(outcome, Outcome::Failed(Cause::WriteProtected));
     }
 }

@@ -5,9 +5,10 @@
 //!
 //! | path | stand-in for a write |
 //! |---|---|
-//! | SCSI | VERIFY with data to compare; a miscompare shows that the data has arrived |
+//! | iSCSI or Fibre Channel | VERIFY of the blocks just read, because arrays may log a miscompare |
 //! | `iscsi://`, if VERIFY is not executed | a ping with as much data as one PDU may have |
 //! | a hosted or emulated disk | VERIFY, whose data is part of the request |
+//! | any other | none: QEMU treats a VERIFY that fails as a failed write, and may pause its guest |
 
 use super::stand_ins::PathPass;
 use crate::internal::block_commands::{ATTENTIONS_MAX, BlockCommands, Geometry};
@@ -16,6 +17,7 @@ use quorum_protocol::arbitration::internal::rehearsal::{
 };
 use scsi::device::{Completion, Data, DeviceError};
 use scsi::disk::AccessMethod;
+use scsi::internal::fence::is_lio;
 use scsi::internal::transient::Transient;
 use scsi::internal::{busy, harmless};
 use scsi::reservation::Unsent;
@@ -51,6 +53,7 @@ impl PathPass<'_> {
             if done.status == Status::GOOD && done.transferred == bytes
                 || sense == Some(key::RECOVERED_ERROR)
             {
+                pass.blocks = buffer.to_vec();
                 return Ok(took);
             }
             let why = describe("READ", &done);
@@ -64,15 +67,15 @@ impl PathPass<'_> {
     }
 
     pub(super) fn send_blocks(&mut self) -> Outcome {
-        if self.is_write_protected() {
-            return Outcome::Failed(Cause::WriteProtected);
-        }
         let way = self.path.way;
         let verified = match way {
             AccessMethod::IocPr | AccessMethod::Nvme => {
                 return inconclusive("this path has no command that sends data without storing it");
             }
-            AccessMethod::SgIo | AccessMethod::Iscsi if self.is_lio => {
+            AccessMethod::SgIo if !harmless::is_direct(way, self.identity) => {
+                inconclusive("the adapter may be a hypervisor's, which VERIFY could pause")
+            }
+            AccessMethod::SgIo | AccessMethod::Iscsi if is_lio(self.identity) => {
                 inconclusive("Linux's target does not accept the data of VERIFY")
             }
             AccessMethod::SgIo | AccessMethod::Iscsi | AccessMethod::Emulated => {
@@ -90,6 +93,10 @@ impl PathPass<'_> {
     }
 
     fn verify(&mut self, blocks: u32, buffer: &mut [u8]) -> Timed {
+        let Some(read) = self.blocks.get(..buffer.len()) else {
+            return Err(inconclusive("the blocks to compare were not read"));
+        };
+        buffer.copy_from_slice(read);
         let cdb = harmless::verify_cdb(u16::try_from(blocks).unwrap_or(u16::MAX));
         let (done, took) = self.transfer(&cdb, Data::Out(buffer))?;
         let has_arrived = self.path.way == AccessMethod::Emulated
@@ -99,7 +106,8 @@ impl PathPass<'_> {
         has_arrived.then_some(took).ok_or_else(refusal)
     }
 
-    fn is_write_protected(&mut self) -> bool {
+    /// Many disks refuse MODE SENSE to a nexus that may not write.
+    pub(super) fn test_writable(&mut self) -> Outcome {
         let command = Command::ModeSense6 {
             pages: ModePages {
                 page: ALL_PAGES,
@@ -108,8 +116,14 @@ impl PathPass<'_> {
             allocation_length: MODE_HEADER_BYTES,
         };
         let mut header = [0; MODE_HEADER_BYTES as usize];
-        let sent = self.execute(&command.cdb(), Data::In(&mut header));
-        sent.is_ok_and(|(done, _)| done.status == Status::GOOD) && header[2] & WRITE_PROTECTED != 0
+        match self.execute(&command.cdb(), Data::In(&mut header)) {
+            Ok((done, _)) if done.status != Status::GOOD || done.transferred < header.len() => {
+                inconclusive(describe("MODE SENSE", &done))
+            }
+            Ok(_) if header[2] & WRITE_PROTECTED != 0 => Outcome::Failed(Cause::WriteProtected),
+            Ok((_, took)) => Outcome::Proven { took },
+            Err(error) => inconclusive(error.to_string()),
+        }
     }
 
     /// Calls `send` with ever more blocks and a buffer for them.

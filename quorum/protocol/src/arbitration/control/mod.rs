@@ -344,13 +344,16 @@ impl Control {
             } => {
                 self.changes.on_sent(path, id, &verb);
                 if timed_change(machine) == Some(id) {
-                    self.changes.on_rehearsal_sent(now);
+                    self.changes.on_rehearsal_sent(now, id);
                 }
                 let lane = &mut self.lanes[usize::from(path.0)];
                 return lane.perform(now, id, verb, bound, &mut self.queues);
             }
             Output::ProvedUntil(until) => return self.on_proof(machine, terms, now, until),
-            Output::Event(event) => return self.on_event(machine, terms, now, event),
+            Output::Event(event) => {
+                self.changes.on_event(&event);
+                return self.on_event(machine, terms, now, event);
+            }
             Output::NeedSerials => Order::NeedSerials,
             Output::ReadMark { id } if self.has_ticked => Order::ReadLog(LogQuery::Poll(id)),
             Output::ReadMark { id } => Order::ReadLog(LogQuery::Mark(id)),

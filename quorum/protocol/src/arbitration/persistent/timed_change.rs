@@ -8,10 +8,12 @@
 //! * It directly follows a clean round, and its timeout ends before the next round is due.
 //! * It is not sent while the term has any other work on the disk.
 //! * It never switches APTPL off.
+//! * It is not sent if the key may be on hidden paths. If one of those fails, `libmpathpersist` and
+//!   the kernel's multipath unregister the others, which drops the reservation.
 
 use super::super::internal::PathReport;
 use super::super::rehearsal::Hindrance;
-use super::{Answer, CommandId, PathId, Persistent, Phase, Support};
+use super::{Answer, CommandId, Key, PathId, Persistent, Phase, Support};
 
 impl Persistent {
     /// Sets whether the next clean round should be followed by a change.
@@ -30,14 +32,25 @@ impl Persistent {
 
     /// Returns why this owner must not make such a change.
     pub(crate) fn change_hindrance(&self) -> Option<Hindrance> {
-        if !matches!(self.phase, Phase::Owning(_)) {
-            None
-        } else if self.has_old_writes {
+        let Phase::Owning(owning) = &self.phase else {
+            return None;
+        };
+        if self.has_old_writes {
             Some(Hindrance::OldWrites)
+        } else if self.may_have_hidden_paths(owning.key) {
+            Some(Hindrance::HiddenPaths)
         } else {
             let may_be_on = self.capabilities.aptpl_capable != Support::No;
             (may_be_on && !self.register_options().aptpl).then_some(Hindrance::MayClearAptpl)
         }
+    }
+
+    /// Neither `qemu-pr-helper` over multipath nor `IOC_PR_*` reports the nexus of a registration.
+    fn may_have_hidden_paths(&self, key: Key) -> bool {
+        let all = self.seen.iter().flat_map(|state| &state.registrations);
+        let mut own = all.filter(|registration| registration.key == key);
+        own.clone().count() > self.paths.count()
+            || self.path_traits.may_hide_paths && own.any(|one| one.nexus.is_none())
     }
 
     /// Sends the change if it is due. `path` has just returned a clean state.

@@ -1,13 +1,18 @@
 //! Times an arbiter's reservation changes, and decides when an owner makes one only to time it.
 //!
 //! Arrays store each change durably, so an idle owner makes one per [`CHANGE_INTERVAL`]. Only a
-//! timeout that is not confirmed yet, or an operator's request, brings the next one forward.
+//! failure that is not confirmed yet, or an operator's request, brings the next one forward.
+//!
+//! Invariants:
+//! * After a timeout, no change is timed until that path responds or the interval has passed.
+//! * Once a timed change has cost a round, none is timed until another change succeeds.
 
-use super::super::{CommandId, PathId};
+use super::super::{CommandId, Event, PathId};
 use super::{Cause, FAILURES_TO_CONFIRM, INTERVAL, Outcome, Reason, Step};
 use crate::Instant;
 use crate::ids::Mode;
-use scsi::reservation::{Answer, Uncertainty, Verb};
+use scsi::reservation::{Answer, Refusal, Uncertainty, Verb};
+use scsi::wire::sense::Sense;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -23,6 +28,14 @@ pub(crate) enum Hindrance {
     Scsi2,
     OldWrites,
     MayClearAptpl,
+    HiddenPaths,
+}
+
+/// How a change has failed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Miss {
+    TimedOut,
+    Refused(Option<Sense>),
 }
 
 /// What an arbiter knows about the time of a reservation change.
@@ -33,8 +46,11 @@ pub struct ChangeEvidence {
     measured_at: Option<Instant>,
     /// The time of the last change that succeeded.
     took: Option<Duration>,
-    /// Number of changes that have timed out since.
-    timeouts: u32,
+    /// Number of changes that have failed since.
+    misses: u32,
+    last_miss: Miss,
+    /// Whether a timed change has made a round fail since.
+    has_cost_round: bool,
 }
 
 impl ChangeEvidence {
@@ -42,29 +58,40 @@ impl ChangeEvidence {
     #[must_use]
     pub fn outcome(&self, now: Instant) -> Outcome {
         let is_fresh = |at| now < at + CHANGE_INTERVAL * 2;
+        let slow = Cause::SlowChanges { bound: self.bound };
         match (self.hindrance, self.took) {
             (Some(Hindrance::Scsi2), _) => Outcome::Unproven(Reason::Scsi2),
             (Some(Hindrance::OldWrites), _) => Outcome::Unproven(Reason::OldWrites),
             (Some(Hindrance::MayClearAptpl), _) => Outcome::Unproven(Reason::MayClearAptpl),
+            (Some(Hindrance::HiddenPaths), _) => Outcome::Unproven(Reason::HiddenPaths),
+            _ if self.has_cost_round => Outcome::Failed(slow),
             _ if !self.measured_at.is_some_and(is_fresh) => Outcome::Unproven(Reason::NoEvidence),
-            _ if self.timeouts >= FAILURES_TO_CONFIRM => {
-                Outcome::Failed(Cause::SlowChanges { bound: self.bound })
-            }
+            _ if self.misses >= FAILURES_TO_CONFIRM => Outcome::Failed(match self.last_miss {
+                Miss::TimedOut => slow,
+                Miss::Refused(Some(sense)) => Cause::Refused(format!("REGISTER returns {sense}")),
+                Miss::Refused(None) => Cause::Refused("REGISTER".to_owned()),
+            }),
             (None, Some(took)) => Outcome::Proven { took },
             (None, None) => Outcome::Unproven(Reason::NoEvidence),
         }
     }
 
-    /// Returns when a change last succeeded or timed out.
+    /// Returns when a change last succeeded or failed.
     #[must_use]
     pub const fn measured_at(&self) -> Option<Instant> {
         self.measured_at
     }
 
-    /// Returns whether the last change has timed out, but that does not count yet.
+    /// Returns whether the last change has failed, but that does not count yet.
     #[must_use]
     pub const fn is_confirming(&self) -> bool {
-        0 < self.timeouts && self.timeouts < FAILURES_TO_CONFIRM
+        0 < self.misses && self.misses < FAILURES_TO_CONFIRM && !self.has_cost_round
+    }
+
+    /// Returns whether the owner times no further change, because one has made a round fail.
+    #[must_use]
+    pub const fn has_cost_round(&self) -> bool {
+        self.has_cost_round
     }
 }
 
@@ -78,6 +105,12 @@ pub(crate) struct ChangeTimer {
     due_at: Instant,
     /// When the last such change was sent.
     rehearsed_at: Option<Instant>,
+    /// That change, until it is answered.
+    timed: Option<CommandId>,
+    /// The path on which it has timed out, until that path responds.
+    stuck_on: Option<PathId>,
+    /// Whether it has timed out, and no round has succeeded since.
+    may_block_round: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -96,12 +129,17 @@ impl ChangeTimer {
                 hindrance: (mode == Mode::Spc2).then_some(Hindrance::Scsi2),
                 measured_at: None,
                 took: None,
-                timeouts: 0,
+                misses: 0,
+                last_miss: Miss::TimedOut,
+                has_cost_round: false,
             },
             rehearses,
             paths: BTreeMap::new(),
             due_at: Instant::ZERO,
             rehearsed_at: None,
+            timed: None,
+            stuck_on: None,
+            may_block_round: false,
         }
     }
 
@@ -114,7 +152,9 @@ impl ChangeTimer {
     }
 
     pub(crate) fn is_due(&self, now: Instant) -> bool {
-        self.rehearses && now >= self.due_at
+        let is_recent = |at| now < at + CHANGE_INTERVAL;
+        let is_stuck = self.stuck_on.is_some() && self.rehearsed_at.is_some_and(is_recent);
+        self.rehearses && now >= self.due_at && !is_stuck && !self.evidence.has_cost_round
     }
 
     /// Makes a change due as soon as the rate allows.
@@ -132,8 +172,19 @@ impl ChangeTimer {
 
     /// Records that the last command was sent only to time it. If its answer shows nothing, the
     /// next attempt follows after the ordinary interval of a rehearsal.
-    pub(crate) fn on_rehearsal_sent(&mut self, now: Instant) {
+    pub(crate) fn on_rehearsal_sent(&mut self, now: Instant, id: CommandId) {
         (self.rehearsed_at, self.due_at) = (Some(now), now + INTERVAL);
+        (self.timed, self.stuck_on) = (Some(id), None);
+    }
+
+    /// Blames a failed round on the timed change before it, if that has timed out. An array may
+    /// answer no read while it stores a change.
+    pub(crate) const fn on_event(&mut self, event: &Event) {
+        if matches!(event, Event::RoundFailed { .. }) {
+            self.evidence.has_cost_round |= self.may_block_round;
+        } else if matches!(event, Event::Defended { .. }) {
+            self.may_block_round = false;
+        }
     }
 
     pub(crate) fn on_answer(
@@ -143,23 +194,39 @@ impl ChangeTimer {
         sent_at: Instant,
         answer: &Answer,
     ) {
-        let is_its = |path: &&mut PathActivity| path.outstanding.is_some_and(|(it, _)| it == id);
-        let Some(path) = self.paths.values_mut().find(is_its) else {
+        let is_its = |path: &PathActivity| path.outstanding.is_some_and(|(it, _)| it == id);
+        let Some((&path_id, path)) = self.paths.iter_mut().find(|(_, path)| is_its(path)) else {
             return;
         };
         let is_change = path.outstanding.take().is_some_and(|(_, is)| is);
+        let is_timed = self.timed.take_if(|timed| *timed == id).is_some();
         let is_done = matches!(answer, Answer::Done(_));
         let had_responded = std::mem::replace(&mut path.has_responded, is_done);
-        let is_slow = had_responded && *answer == Answer::OutcomeUnknown(Uncertainty::TimedOut);
-        if !is_change || !(is_done || is_slow) {
-            return;
+        self.stuck_on.take_if(|stuck| is_done && *stuck == path_id);
+        // A takeover has a fallback for some refusals, so only those of a timed change count.
+        let miss = match answer {
+            _ if !is_change => return,
+            Answer::Done(_) => None,
+            Answer::OutcomeUnknown(Uncertainty::TimedOut) if had_responded => Some(Miss::TimedOut),
+            Answer::Refused(Refusal::Sense(sense)) if is_timed => Some(Miss::Refused(Some(*sense))),
+            Answer::Refused(_) | Answer::Unsupported if is_timed => Some(Miss::Refused(None)),
+            Answer::Conflict { .. }
+            | Answer::Attention(_)
+            | Answer::Refused(_)
+            | Answer::Unsupported
+            | Answer::OutcomeUnknown(_)
+            | Answer::NotSent(_) => return,
+        };
+        if is_timed && miss == Some(Miss::TimedOut) {
+            (self.stuck_on, self.may_block_round) = (Some(path_id), true);
         }
         let evidence = &mut self.evidence;
         evidence.measured_at = Some(now);
-        if is_done {
-            (evidence.took, evidence.timeouts) = (Some(now.saturating_since(sent_at)), 0);
+        if let Some(miss) = miss {
+            (evidence.misses, evidence.last_miss) = (evidence.misses.saturating_add(1), miss);
         } else {
-            evidence.timeouts = evidence.timeouts.saturating_add(1);
+            (evidence.took, evidence.misses) = (Some(now.saturating_since(sent_at)), 0);
+            (evidence.has_cost_round, self.may_block_round) = (false, false);
         }
         self.due_at = if evidence.is_confirming() {
             now + CHANGE_GAP

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `ReadState` | the command itself | a waiting node, on each path |
 //! | `Read` | READ, of growing length | the same |
+//! | `Writable` | MODE SENSE | the same |
 //! | `Write` | a transfer to the disk that is only compared or echoed | the same |
 //! | `Nexus` | a write of no new data, which the disk must refuse | the same |
 //! | `Change` | a challenge, or a REGISTER of the owner's key in place of itself | `changes` |
@@ -27,6 +28,7 @@ pub use steps::Step;
 
 use crate::Instant;
 use crate::ids::Mode;
+use crate::times::Times;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -47,7 +49,13 @@ pub const TRANSFER_BYTES_MIN: usize = 16 << 10;
 
 /// The steps that a waiting node rehearses, in order. The test of the nexus carries data, so it
 /// follows the steps that can explain a lost transfer.
-const STAND_INS: [Step; 4] = [Step::ReadState, Step::Read, Step::Write, Step::Nexus];
+const STAND_INS: [Step; 5] = [
+    Step::ReadState,
+    Step::Read,
+    Step::Writable,
+    Step::Write,
+    Step::Nexus,
+];
 
 /// A waiting node's evidence for one disk.
 #[derive(Clone, Debug)]
@@ -56,6 +64,8 @@ pub struct Rehearsal {
     paths: BTreeMap<String, BTreeMap<Step, Evidence>>,
     passed_at: Option<Instant>,
     is_confirming: bool,
+    /// How long the disk may lack a reservation, or `None` if no node is known to hold it.
+    open_max: Option<Duration>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -64,6 +74,8 @@ struct Evidence {
     accepted: Option<(Outcome, Instant)>,
     /// Number of consecutive failures.
     failures: u32,
+    /// Since when each pass has missed the owner's reservation.
+    open_since: Option<Instant>,
 }
 
 impl Rehearsal {
@@ -75,6 +87,7 @@ impl Rehearsal {
             paths: BTreeMap::new(),
             passed_at: None,
             is_confirming: false,
+            open_max: None,
         }
     }
 
@@ -95,7 +108,15 @@ impl Rehearsal {
             (Mode::Spc2, _) => Some(Reason::Scsi2),
             (_, Step::Barrier) => Some(Reason::WouldDisturb),
             (_, Step::Flush) => Some(Reason::NeedsReservation),
-            (_, Step::ReadState | Step::Nexus | Step::Read | Step::Write | Step::Change) => None,
+            (
+                _,
+                Step::ReadState
+                | Step::Nexus
+                | Step::Read
+                | Step::Writable
+                | Step::Write
+                | Step::Change,
+            ) => None,
         };
         let all = Step::ALL.into_iter();
         all.filter_map(|step| Some((step, reason(step)?))).collect()
@@ -119,19 +140,33 @@ impl Rehearsal {
         self.is_confirming
     }
 
+    /// Sets whether an owner is known to hold the disk. A missing reservation is then a failure,
+    /// once that owner has had the time to notice the loss and to take the disk again.
+    pub fn expect_holder(&mut self, is_held: bool, times: &Times) {
+        self.open_max = is_held.then(|| times.self_stop + times.takeover_at_most(0));
+    }
+
     /// Records a pass. A path that it does not name is forgotten, unless it names none.
     pub fn record(&mut self, now: Instant, pass: Vec<Finding>) {
         let is_named = |path: &String| pass.is_empty() || pass.iter().any(|one| one.path == *path);
         self.paths.retain(|path, _| is_named(path));
         (self.passed_at, self.is_confirming) = (Some(now), false);
-        for finding in pass {
+        for mut finding in pass {
             let steps = self.paths.entry(finding.path).or_default();
             let evidence = steps.entry(finding.step).or_default();
+            let is_open = finding.outcome == Outcome::Unproven(Reason::NotHeld);
+            let open_max = self.open_max.filter(|_| is_open);
+            let since = evidence.open_since.take().unwrap_or(now);
+            if open_max.is_some() {
+                evidence.open_since = Some(since);
+                finding.outcome = Outcome::Failed(Cause::NoReservation);
+            }
+            let may_be_retaken = open_max.is_some_and(|max| now < since + max);
             evidence.failures = match finding.outcome {
                 Outcome::Failed(_) => evidence.failures.saturating_add(1),
                 Outcome::Proven { .. } | Outcome::Unproven(_) => 0,
             };
-            if (1..FAILURES_TO_CONFIRM).contains(&evidence.failures) {
+            if (1..FAILURES_TO_CONFIRM).contains(&evidence.failures) || may_be_retaken {
                 self.is_confirming = true;
             } else {
                 evidence.accepted = Some((finding.outcome, now));

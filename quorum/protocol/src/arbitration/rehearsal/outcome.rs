@@ -31,6 +31,8 @@ pub enum Cause {
     WriteProtected,
     /// The owner's reservation admits this node.
     SharedNexus,
+    /// The owner holds the disk, but this node sees no reservation.
+    NoReservation,
     /// Short commands work, but a transfer got no response.
     LargeTransfers {
         /// The length of that transfer.
@@ -60,6 +62,7 @@ impl Cause {
             Self::Refused(_) => "refused",
             Self::WriteProtected => "write-protected",
             Self::SharedNexus => "shared-nexus",
+            Self::NoReservation => "no-reservation",
             Self::LargeTransfers { .. } => "large-transfers",
             Self::Slow { .. } => "slow",
             Self::SlowChanges { .. } => "slow-changes",
@@ -76,6 +79,9 @@ impl Cause {
             Self::WriteProtected => "map the disk to this host for writing",
             Self::SharedNexus => {
                 "run the guests on different hosts, and give each machine its own initiator name"
+            }
+            Self::NoReservation => {
+                "map the owner's disk to this host, and not a copy or another gateway to it"
             }
             Self::LargeTransfers { .. } => {
                 "set the same MTU on this host, the array and every switch port between them"
@@ -98,6 +104,9 @@ impl fmt::Display for Cause {
             Self::SharedNexus => f.write_str(
                 "the owner's reservation admits this node, so both share one nexus, as two guests \
                  on one host do, or the disk does not enforce reservations",
+            ),
+            Self::NoReservation => f.write_str(
+                "this node does not see the owner's reservation, as on a copy with the same WWID",
             ),
             Self::LargeTransfers { bytes } => write!(
                 f,
@@ -135,6 +144,8 @@ pub enum Reason {
     OldWrites,
     /// The disk has refused this node's APTPL bit.
     MayClearAptpl,
+    /// A REGISTER may be repeated on paths that this host does not see.
+    HiddenPaths,
     /// There is no recent result.
     NoEvidence,
     /// The disk's reply proves nothing, for this reason.
@@ -150,6 +161,7 @@ impl fmt::Display for Reason {
             Self::NotHeld => "no node holds the disk",
             Self::OldWrites => "this host may have writes from an earlier term",
             Self::MayClearAptpl => "this node's REGISTER could switch APTPL off",
+            Self::HiddenPaths => "a failure of a hidden path could remove this node's key",
             Self::NoEvidence => "there is no recent result",
             Self::Inconclusive(why) => why,
         })

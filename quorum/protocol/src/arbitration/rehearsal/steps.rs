@@ -10,6 +10,8 @@ pub enum Step {
     ReadState,
     /// Reading the log.
     Read,
+    /// Having a mapping that permits writes.
+    Writable,
     /// Writing the log.
     Write,
     /// Registering on a nexus that no other node uses.
@@ -24,9 +26,10 @@ pub enum Step {
 
 impl Step {
     /// All steps.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::ReadState,
         Self::Read,
+        Self::Writable,
         Self::Write,
         Self::Nexus,
         Self::Change,
@@ -61,6 +64,7 @@ impl Step {
             Self::ReadState => "read-state",
             Self::Nexus => "nexus",
             Self::Read => "read",
+            Self::Writable => "writable",
             Self::Write => "write",
             Self::Change => "change",
             Self::Barrier => "barrier",
@@ -75,6 +79,7 @@ impl fmt::Display for Step {
             Self::ReadState => "reading the reservation",
             Self::Nexus => "registering on a nexus of its own",
             Self::Read => "reading blocks",
+            Self::Writable => "being allowed to write",
             Self::Write => "sending blocks",
             Self::Change => "changing the reservation",
             Self::Barrier => "aborting the old owner's commands",

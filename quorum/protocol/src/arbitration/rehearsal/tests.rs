@@ -1,9 +1,13 @@
-//! Tests of a waiting node's evidence. The simulator tests the owner's changes.
+//! Tests of a waiting node's evidence, and of an owner's timer. The simulator tests its commands.
 
+use super::super::{CommandId, Event, PathId};
 use super::{
-    Cause, EVIDENCE_LIFETIME, FAILURES_TO_CONFIRM, Finding, INTERVAL, Instant, Mode, Outcome,
-    RETRY_INTERVAL, Reason, Rehearsal, Step,
+    CHANGE_GAP, CHANGE_INTERVAL, Cause, ChangeTimer, EVIDENCE_LIFETIME, FAILURES_TO_CONFIRM,
+    Finding, INTERVAL, Instant, Mode, Outcome, RETRY_INTERVAL, Reason, Rehearsal, Step,
 };
+use crate::times::Profile;
+use scsi::reservation::{Answer, Refusal, RegisterOptions, Reply, Uncertainty, Unsent, Verb};
+use scsi::wire::sense::Sense;
 use std::time::Duration;
 
 const GOOD: Outcome = Outcome::Proven {
@@ -93,4 +97,103 @@ fn each_step_is_rehearsed_or_listed_as_unproven() {
         assert_eq!(steps, Step::ALL);
     }
     assert_eq!(Rehearsal::new(Mode::Spc2).due_at(), None);
+}
+
+#[test]
+fn missing_reservation_fails_only_on_a_held_disk_and_after_the_time_of_a_retake() {
+    let open = [(Step::Nexus, Outcome::Unproven(Reason::NotHeld))];
+    let mut times = Profile::Default.times(Mode::Persistent);
+    times.self_stop = INTERVAL;
+    for is_held in [false, true] {
+        let mut rehearsal = Rehearsal::new(Mode::Persistent);
+        rehearsal.expect_holder(is_held, &times);
+        // The second loss of the reservation has as much time as the first.
+        for _ in 0..2 {
+            let began = pass(&mut rehearsal, &[(Step::Nexus, GOOD)]) + INTERVAL;
+            let retaken_by = began + times.self_stop + times.takeover_at_most(0);
+            for _ in 0..30 {
+                let now = pass(&mut rehearsal, &open);
+                let cause = (is_held && now >= retaken_by).then_some(Cause::NoReservation);
+                assert_eq!(rehearsal.obstacle(now).map(|it| it.cause), cause);
+            }
+        }
+    }
+}
+
+const BOUND: Duration = Duration::from_millis(100);
+const DONE: Answer = Answer::Done(Reply::Good);
+const TIMED_OUT: Answer = Answer::OutcomeUnknown(Uncertainty::TimedOut);
+
+fn read(timer: &mut ChangeTimer, now: Instant, path: u16, answer: &Answer) {
+    timer.on_sent(PathId(path), CommandId(1), &Verb::ReadState);
+    timer.on_answer(now, CommandId(1), now, answer);
+}
+
+/// Plays a successful read on path 0, and a change after it.
+fn change(timer: &mut ChangeTimer, now: Instant, is_timed: bool, answer: &Answer) {
+    read(timer, now, 0, &DONE);
+    let register = Verb::Register {
+        existing: None,
+        new: None,
+        options: RegisterOptions::default(),
+    };
+    timer.on_sent(PathId(0), CommandId(2), &register);
+    if is_timed {
+        assert!(timer.is_due(now));
+        timer.on_rehearsal_sent(now, CommandId(2));
+    }
+    timer.on_answer(now, CommandId(2), now, answer);
+}
+
+#[test]
+fn three_refusals_of_a_timed_change_fail() {
+    let sense = Sense::INTERNAL_TARGET_FAILURE;
+    for is_timed in [false, true] {
+        let mut timer = ChangeTimer::new(Mode::Persistent, BOUND, true);
+        let (mut now, refused) = (Instant::ZERO, Answer::Refused(Refusal::Sense(sense)));
+        let unknown = Outcome::Unproven(Reason::NoEvidence);
+        for _ in 0..FAILURES_TO_CONFIRM {
+            assert_eq!(timer.evidence().outcome(now), unknown);
+            now = now + CHANGE_GAP;
+            change(&mut timer, now, is_timed, &refused);
+        }
+        let failed = Outcome::Failed(Cause::Refused(format!("REGISTER returns {sense}")));
+        let expected = if is_timed { failed } else { unknown };
+        assert_eq!(timer.evidence().outcome(now), expected);
+    }
+}
+
+#[test]
+fn no_change_is_timed_while_one_is_stuck() {
+    let mut timer = ChangeTimer::new(Mode::Persistent, BOUND, true);
+    change(&mut timer, Instant::ZERO, true, &TIMED_OUT);
+    let later = Instant::ZERO + INTERVAL;
+    read(&mut timer, later, 0, &Answer::NotSent(Unsent::Busy));
+    read(&mut timer, later, 1, &DONE);
+    timer.request();
+    assert!(!timer.is_due(later));
+    assert!(timer.is_due(Instant::ZERO + CHANGE_INTERVAL));
+    read(&mut timer, later, 0, &DONE);
+    assert!(timer.is_due(later));
+}
+
+#[test]
+fn timed_change_that_costs_a_round_fails_at_once_and_is_the_last() {
+    let mut timer = ChangeTimer::new(Mode::Persistent, BOUND, true);
+    let (why, age) = (String::new(), BOUND);
+    let failed = Event::RoundFailed { why, age };
+    timer.on_event(&failed);
+    change(&mut timer, Instant::ZERO, true, &TIMED_OUT);
+    assert!(timer.evidence().is_confirming());
+    timer.on_event(&failed);
+    read(&mut timer, Instant::ZERO, 0, &DONE);
+    timer.request();
+    let slow = Outcome::Failed(Cause::SlowChanges { bound: BOUND });
+    let later = Instant::ZERO + CHANGE_INTERVAL * 10;
+    for now in [Instant::ZERO, later] {
+        assert_eq!(timer.evidence().outcome(now), slow);
+        assert!(!timer.is_due(now));
+    }
+    change(&mut timer, later, false, &DONE);
+    assert_eq!(timer.evidence().outcome(later), GOOD);
 }

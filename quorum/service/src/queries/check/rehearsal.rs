@@ -49,7 +49,7 @@ pub(super) struct Rehearsed {
     has_passed: bool,
     /// The time of the owner's last reservation change, in microseconds.
     change_us: Option<u64>,
-    /// Whether a later change has timed out, but too few to count.
+    /// Whether a later change has timed out or been refused, but too few to count.
     has_timed_out: bool,
     /// The steps without a result, each with the reason.
     unproven: BTreeSet<(String, String)>,
@@ -172,7 +172,7 @@ impl Job {
             let mut is_last = is_recent(changes.measured_at()) && !changes.is_confirming();
             match changes.outcome(now()) {
                 Outcome::Proven { took } => result.change_us = Some(micros(took)),
-                Outcome::Failed(_) => {}
+                Outcome::Failed(_) => is_last |= changes.has_cost_round(),
                 Outcome::Unproven(why) => {
                     is_last |= why != Reason::NoEvidence;
                     result
@@ -281,7 +281,7 @@ impl Rehearsed {
         let name = self.name.as_ref().map(|name| format!(" {name}"));
         let disk = format!("on {node}, the quorum disk{}", name.unwrap_or_default());
         if self.has_timed_out {
-            let text = format!("{disk} was too slow for the last reservation change");
+            let text = format!("{disk} has refused the last reservation change, or was too slow");
             let next = "qctl status   (shows within a minute whether that lasts)";
             return Some(warning("disk", text, next.to_owned()));
         }

@@ -497,6 +497,7 @@ impl World {
             path_traits: PathTraits {
                 may_grow: false,
                 confuses_sessions: false,
+                may_hide_paths: false,
             },
             lineage: None,
             has_old_writes: false,

@@ -1,7 +1,7 @@
 //! Timed changes in random worlds, and what a text script cannot arrange.
 
 use super::super::World;
-use crate::arbitration::disk::Disk;
+use crate::arbitration::disk::{Disk, MissingFeatures};
 use crate::arbitration::node::{Belief, TimedChanges};
 use crate::arbitration::plan::{FixedParameters, Plan};
 use crate::arbitration::run::{build_world, play};
@@ -10,6 +10,7 @@ use quorum_core::arbitration::internal::rehearsal::CHANGE_INTERVAL;
 use quorum_core::arbitration::internal::{InternalGuards, Message, PathReport};
 use quorum_core::arbitration::{Config, Mode, NodeNumber, PathId};
 use quorum_core::times::Profile;
+use scsi::logical_unit::Behaviour;
 use scsi::reservation::{RegisterOptions, Verb};
 use std::time::Duration;
 
@@ -17,12 +18,17 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns a world whose only node owns the disk.
 fn owned_world(paths: u16, has_old_writes: bool) -> World {
-    let mut world = World::new(1, Disk::standard());
+    owned_world_on(Disk::standard(), paths, has_old_writes, false)
+}
+
+fn owned_world_on(disk: Disk, paths: u16, has_old_writes: bool, may_hide_paths: bool) -> World {
+    let mut world = World::new(1, disk);
     let times = Profile::Default.times(Mode::Persistent);
     let mut config = Config::new(Mode::Persistent, "rehearsals", NodeNumber(1), times);
     config.paths = paths;
     world.add(config, Clock::default());
     world.nodes[0].program.timed_changes = TimedChanges::WhenIdle;
+    world.nodes[0].program.path_traits.may_hide_paths = may_hide_paths;
     world.start(1);
     world.run(SECOND * 2);
     if has_old_writes {
@@ -77,6 +83,38 @@ fn host_with_old_writes_times_no_change() {
     let mut world = owned_world(1, true);
     world.run(SECOND * 5);
     assert_eq!(world.nodes[0].timed_changes, []);
+}
+
+fn times_changes(world: &mut World) -> bool {
+    let before = world.nodes[0].timed_changes.len();
+    world.nodes[0].program.timed_changes = TimedChanges::Often;
+    world.run(SECOND * 3);
+    assert_eq!(world.nodes[0].belief, Belief::Owner);
+    world.nodes[0].timed_changes.len() > before
+}
+
+/// Like `qemu-pr-helper` over multipath, tgt rejects READ FULL STATUS.
+#[test]
+fn guest_times_changes_only_if_the_disk_reports_its_nexus() {
+    for (behaviour, may_hide_paths, expected) in [
+        (Behaviour::Tgt, false, true),
+        (Behaviour::Tgt, true, false),
+        (Behaviour::Standard, true, true),
+    ] {
+        let disk = Disk::new(behaviour, 1, MissingFeatures::default());
+        let mut world = owned_world_on(disk, 1, false, may_hide_paths);
+        assert_eq!(times_changes(&mut world), expected, "{behaviour:?}");
+    }
+}
+
+#[test]
+fn owner_with_more_registrations_than_paths_times_no_change() {
+    let mut world = owned_world(2, false);
+    assert!(times_changes(&mut world));
+    world.move_to_new_nexuses(1);
+    world.deliver(0, Message::Path(PathId(0), PathReport::Conflict));
+    world.run(SECOND * 2);
+    assert!(!times_changes(&mut world));
 }
 
 #[test]
