@@ -36,13 +36,17 @@ fn a_healthy_cluster_takes_over() {
 
 #[test]
 fn without_the_rehearsal_a_healthy_cluster_fails_to_take_over() {
-    for fault in [
+    let mut missed = vec![
         "disk: slow changes",
-        "standby: large writes are lost",
-        "standby: large reads are lost",
+        "standby: all writes are lost",
         "standby: shared nexus",
-    ] {
-        let damage = format!("a healthy cluster does not take over ({fault})");
-        seeds::assert_found(&damage, 0..200, |seed| run_with_standby_fault(seed, false));
+    ];
+    for seed in 0..200 {
+        let violations = run_with_standby_fault(seed, false).violations.join("\n");
+        missed.retain(|fault| !violations.contains(&format!("does not take over ({fault})")));
+        if missed.is_empty() {
+            return;
+        }
     }
+    panic!("no seed has the damage of {missed:?}");
 }
