@@ -49,7 +49,13 @@ pub(super) fn check_changes(
         context.output.message(&format!("warning: {text}; {next}"));
         return Ok(());
     }
-    let message = format!("{text}, so no node could take it. Nothing was written");
+    let message = format!(
+        "{disk} takes {} ms for a reservation change, but under the profile {} a change times out \
+         after {} ms, so no node could take it. Nothing was written",
+        took.as_micros().div_ceil(1000),
+        profile.name(),
+        times.command_bound.as_millis()
+    );
     Err(Failure::new(Exit::Unsafe, message, next))
 }
 

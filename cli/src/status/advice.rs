@@ -92,7 +92,7 @@ pub(super) fn next_steps(
         if let Some(step) = slow_disk_step(findings) {
             return vec![step];
         }
-        steps = quorum_advice::steps_without_owner(status);
+        steps = quorum_advice::steps_for_takeover(status, findings);
         if !steps.is_empty() {
             return steps;
         }

@@ -6,6 +6,7 @@ use super::quorum_disks::display_name;
 use qctl_toolkit::common::words::quoted;
 use quorum::service::hosted::{DiskName, HostKind};
 use quorum::service::node::{NodeStatus, SetDisk, Status};
+use quorum_core::internal::Kind;
 
 fn unresponsive_disks(status: &Status) -> impl Iterator<Item = &SetDisk> {
     let disks = status.disks.iter().flat_map(|set| &set.list);
@@ -46,6 +47,21 @@ pub(super) fn steps_with_owner(
             "bring {disk} back. If it is gone for good: {if_gone}"
         ))
     })
+}
+
+/// Returns the steps for a cluster without an owner, after the cure for a failed rehearsal.
+pub(super) fn steps_for_takeover(status: &Status, findings: &Findings) -> Vec<String> {
+    let mut conditions = findings.conditions.iter().flatten();
+    let cure = conditions.find_map(|one| {
+        // A fault that names a path leaves another one that works.
+        let path = one.details.get("path").and_then(serde_json::Value::as_str);
+        let cure = one.details.get("cure")?.as_str()?;
+        (one.kind == Kind::TakeoverFails.name() && path.is_none())
+            .then(|| format!("on {}: {cure}", one.subject))
+    });
+    cure.into_iter()
+        .chain(steps_without_owner(status))
+        .collect()
 }
 
 /// Returns the suggested next steps for a cluster without an owner. Recovery is then the only

@@ -136,6 +136,22 @@ fn a_standby_that_loses_large_replies_is_reported_and_still_tries() {
 }
 
 #[test]
+fn the_cause_stays_visible_while_the_takeover_fails() {
+    let mut world = World::new();
+    let (direct, (cable, name)) = (world.disk.clone(), cable(&world));
+    cluster(&mut world, &direct, &name);
+    cable.hold_back(|is_reply, bytes| {
+        (bytes.len() > SMALL_BYTES && is_reply).then_some(Duration::MAX)
+    });
+    until_reported(&world, "large-transfers");
+    world.kill_host("a");
+    until("the cure as a next step", || {
+        let status = world.text("b", "status");
+        status.contains("on b: set the same MTU").then_some(())
+    });
+}
+
+#[test]
 fn two_nodes_on_one_nexus_are_reported() {
     let mut world = World::new();
     let name = format!("emu:{}?nexus=host", world.file("shared").display());

@@ -48,8 +48,9 @@ impl StandbyProbes {
         wait: &mut Wait<'_>,
         findings: &mut Findings,
     ) {
-        let is_standby = matches!(cx.node.role(now()), Role::Member { .. })
-            && cx.node.views().uses_disk(&cx.seat.own_name);
+        let role = cx.node.role(now());
+        let is_standby =
+            matches!(role, Role::Member { .. }) && cx.node.views().uses_disk(&cx.seat.own_name);
         let places = is_standby.then(|| rehearsed_disks(cx));
         let nodes = u32::try_from(cx.node.views().nodes.len()).unwrap_or(u32::MAX);
         let pause = PROBE_PAUSE_PER_NODE * nodes;
@@ -74,8 +75,11 @@ impl StandbyProbes {
             }
             self.0.insert(place.wwid, probe);
         }
-        let faults = faults.into_iter().map(NodeFault::Takeover);
-        cx.node_faults.set(Reporter::Takeovers, faults);
+        // Without an owner, the last faults stay, because they explain why the takeover fails.
+        if matches!(role, Role::Member { .. } | Role::Owner { ordering: true }) {
+            let faults = faults.into_iter().map(NodeFault::Takeover);
+            cx.node_faults.set(Reporter::Takeovers, faults);
+        }
     }
 }
 

@@ -98,10 +98,11 @@ impl Comparison<'_> {
             if !results.is_empty() && results.values().all(|one| *one == Treatment::Refused) {
                 refused.push(node.as_str());
             }
+            let cure = self.rehearsed_cure(node, "shared-nexus");
             findings.extend(
                 results
                     .iter()
-                    .filter_map(|(disk, treatment)| treatment.finding(node, disk)),
+                    .filter_map(|(disk, treatment)| treatment.finding(node, disk, cure.as_deref())),
             );
         }
         findings.extend((!refused.is_empty()).then(|| Finding {
@@ -115,14 +116,16 @@ impl Comparison<'_> {
 }
 
 impl Treatment {
-    fn finding(&self, node: &str, disk: &str) -> Option<Finding> {
+    /// `cure` is the rehearsal's advice, if it has found a shared nexus.
+    fn finding(&self, node: &str, disk: &str, cure: Option<&str>) -> Option<Finding> {
+        let first = cure.unwrap_or("check that the owner reaches that disk");
         match self {
             Self::Refused => None,
             Self::Admitted => Some(Finding {
                 about: "disk".to_owned(),
                 good: false,
                 text: format!("the quorum disk {disk} does not refuse {node}, which is not the owner"),
-                next: Some(format!("check that the owner reaches that disk. If it does, {WITNESS_ADVICE}")),
+                next: Some(format!("{first}. If that is already so, {WITNESS_ADVICE}")),
             }),
             Self::Unknown { why } => Some(warning(
                 "disk",

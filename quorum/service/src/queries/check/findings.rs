@@ -97,8 +97,10 @@ impl Comparison<'_> {
         });
         let latencies = self.self_checks().map(|(node, one)| (node, one.latencies));
         let is_slow = self.disks_rated(Fit::Marginal).next().is_some();
-        let wants_slower =
-            is_slow || !self.timing_issues().is_empty() || self.has_rehearsal_objection();
+        let wants_slower = is_slow
+            || !self.timing_issues().is_empty()
+            || self.has_rehearsal_objection()
+            || self.has_change_too_slow_for_fast();
         let fast = fast_profile_finding(self.times, wants_slower, latencies);
         let findings = parts.flatten().chain(fast).chain(self.takeover_findings());
         let certificates = self
@@ -205,7 +207,9 @@ impl Comparison<'_> {
                 (None, _) => return None,
             };
             let text = format!("{node} {what}. That node cannot take over as owner");
-            Some(Issue(text, format!("qctl disk check   (on {node})")))
+            let cure = self.rehearsed_cure(node, "large-transfers");
+            let next = cure.unwrap_or_else(|| format!("qctl disk check   (on {node})"));
+            Some(Issue(text, next))
         };
         self.self_checks_with_disk().filter_map(trouble).collect()
     }

@@ -23,6 +23,7 @@ use quorum_core::arbitration::internal::rehearsal::{
 use quorum_core::disks::internal::Doubt;
 use quorum_core::membership::Role;
 use quorum_core::times::Times;
+use quorum_core::times::internal::Profile;
 use quorum_core::views::DiskPlace;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -223,14 +224,33 @@ impl Comparison<'_> {
             .any(|(node, one)| one.objection(node, times).is_some())
     }
 
-    /// Returns whether the self-check of `node` has found this fault too.
+    /// Returns whether a measured reservation change is too slow for the profile `fast`.
+    pub(super) fn has_change_too_slow_for_fast(&self) -> bool {
+        let fast = Profile::Fast.times(self.times.mode);
+        self.rehearsals()
+            .filter_map(|(_, one)| one.change_us)
+            .any(|us| Fit::of(&fast, Duration::from_micros(us)) == Fit::TooSlow)
+    }
+
+    /// Returns the cure if the rehearsal of `node` has failed for the cause with this name.
+    pub(super) fn rehearsed_cure(&self, node: &str, cause: &str) -> Option<String> {
+        let results = self.replies.get(node)?.self_check.rehearsals.iter();
+        let mut faults = results.filter_map(|one| one.fault.as_ref());
+        let fault = faults.find(|fault| fault.has_cause(cause))?;
+        Some(fault.next_step(node))
+    }
+
+    /// Returns whether the self-check of `node` has found this fault too, or has a newer
+    /// measurement of the same reservation change.
     pub(super) fn has_rehearsed(&self, node: &str, fault: &NodeFault) -> bool {
         let NodeFault::Takeover(fault) = fault else {
             return false;
         };
-        let own = self.rehearsals().filter(|(name, _)| *name == node);
-        own.filter_map(|(_, one)| one.fault.as_ref())
-            .any(|found| found.is_same(fault))
+        let mut own = self.rehearsals().filter(|(name, _)| *name == node);
+        own.any(|(_, one)| {
+            one.fault.as_ref().is_some_and(|found| found.is_same(fault))
+                || (one.change_us.is_some() && fault.is_change_on(one.name.as_deref()))
+        })
     }
 
     fn rehearsals(&self) -> impl Iterator<Item = (&str, &Rehearsed)> {
@@ -264,6 +284,15 @@ impl Comparison<'_> {
             let (nodes, disk) = (nodes.join(", "), disk.unwrap_or_default());
             format!("unproven on {nodes}{disk}: {step} ({why})")
         }));
+        if self.has_owner && self.times.mode == Mode::Persistent {
+            let silent = self.replies.iter().filter(|(node, reply)| {
+                reply.self_check.rehearsals.is_empty() && self.views.uses_disk(node)
+            });
+            let why = "the node has sent no result; version 0.1.5 rehearses nothing";
+            texts.extend(
+                silent.map(|(node, _)| format!("unproven on {node}: the takeover ({why})")),
+            );
+        }
         texts.into_iter().map(remark).collect()
     }
 }

@@ -181,7 +181,12 @@ fn quorum_dependency_error(cx: &Context, hosting: &Hosting, node: &str) -> Optio
     let what = format!(
         "{node} runs no group, but switching it off would stop every group: there is {lack}"
     );
-    let next = format!("leave {node} on until every quorum disk responds: qctl cluster disk list");
+    let next = match &lack.unreached_by {
+        Some(other) => {
+            format!("leave {node} on until {other} can take over; for the cause: qctl status")
+        }
+        None => format!("leave {node} on until every quorum disk responds: qctl cluster disk list"),
+    };
     Some(Problem::new(EXIT_GROUP_NOT_RUNNING, what, next))
 }
 

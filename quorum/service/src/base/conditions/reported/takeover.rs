@@ -42,6 +42,16 @@ impl Fault {
         }
     }
 
+    /// Returns whether this is a failed reservation change on the disk with this short name.
+    pub(crate) fn is_change_on(&self, name: Option<&str>) -> bool {
+        self.step == Step::Change.name() && self.name.as_deref() == name
+    }
+
+    /// Returns whether the cause has this name in JSON.
+    pub(crate) fn has_cause(&self, cause: &str) -> bool {
+        self.cause == cause
+    }
+
     /// Returns whether both are the same fault, possibly with different measurements.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         (&self.disk, &self.path, &self.cause) == (&other.disk, &other.path, &other.cause)
