@@ -44,7 +44,8 @@ pub(super) fn steps(
     if text("stage") == Some("owner") {
         // The nodes run the new times by now, so a measurement is rated against those.
         if let Some(step) = for_slow_disk {
-            return vec![step];
+            steps.push(format!("if no owner appears, {step}"));
+            return steps;
         }
         let slower = Profile::ALL.into_iter().take_while(|one| one.name() != to);
         steps.extend(slower.last().map(|one| {
