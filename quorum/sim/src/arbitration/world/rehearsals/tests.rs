@@ -26,6 +26,7 @@ fn owned_world_on(disk: Disk, paths: u16, has_old_writes: bool, may_hide_paths: 
     let times = Profile::Default.times(Mode::Persistent);
     let mut config = Config::new(Mode::Persistent, "rehearsals", NodeNumber(1), times);
     config.paths = paths;
+    config.policy.accept_no_aptpl = true;
     world.add(config, Clock::default());
     world.nodes[0].program.timed_changes = TimedChanges::WhenIdle;
     world.nodes[0].program.path_traits.may_hide_paths = may_hide_paths;
