@@ -347,9 +347,16 @@ fn create_and_join_can_be_repeated_on_a_node_with_several_addresses() {
         assert_eq!(created["changed"], false);
         let joined = world.join_with_addresses("b", "b", &world.invite("a", &[]), &[]);
         assert_eq!(joined.done()["changed"], false);
-        let token = world.invite("a", &[]);
         world
-            .join_with_addresses("c", "c", &token, &[])
+            .run_line("c", "cluster create beta --name c")
             .refused(1, "several addresses");
+        // A joiner takes an address in each network of its inviter.
+        let token = world.invite("a", &[]);
+        world.join_with_addresses("c", "c", &token, &[]).done();
+        let listed = world.text("a", "config list nodes/c");
+        assert!(
+            listed.contains("10.9.0.3:") && listed.contains("10.7.0.3:"),
+            "{listed}"
+        );
     });
 }
