@@ -9,6 +9,7 @@ mod conditions;
 mod exclusion;
 mod findings;
 mod rehearsal;
+mod requests;
 mod self_check;
 mod takeover;
 mod unfenced;
@@ -35,6 +36,7 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
 use quorum_core::node::Message;
+use requests::Requests;
 use self_check::Task;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -52,8 +54,7 @@ const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct SelfCheck {
     inbox: EventSender<Look>,
-    /// The requesters of the running self-check; empty if none is running.
-    requesters: Vec<(NodeNumber, u64)>,
+    requests: Requests<Look>,
     /// The result of this node's self-check. The node sends it once every peer address is
     /// reachable, or at `report_at`.
     own_result: Option<Look>,
@@ -61,10 +62,10 @@ pub(crate) struct SelfCheck {
 }
 
 impl SelfCheck {
-    pub(crate) const fn new(inbox: EventSender<Look>) -> Self {
+    pub(crate) fn new(inbox: EventSender<Look>) -> Self {
         Self {
             inbox,
-            requesters: Vec::new(),
+            requests: Requests::default(),
             own_result: None,
             report_at: Instant::ZERO,
         }
@@ -79,11 +80,7 @@ impl SelfCheck {
         from: NodeNumber,
         ticket: u64,
     ) {
-        if self.requesters.contains(&(from, ticket)) {
-            return;
-        }
-        self.requesters.push((from, ticket));
-        if self.requesters.len() > 1 {
+        if !self.requests.add((from, ticket)) {
             return;
         }
         self.report_at = now() + UNREACHABLE_AFTER;
@@ -112,7 +109,7 @@ impl SelfCheck {
         let thread = std::thread::Builder::new().name("look".into()).spawn(look);
         if thread.is_err() {
             // This node will not reply. The cluster check reports the missing reply as a finding.
-            self.requesters.clear();
+            self.requests.abandon();
         }
     }
 
@@ -135,19 +132,20 @@ impl Part for SelfCheck {
 
     /// Sends this node's result to all requesters.
     fn handle(&mut self, cx: &mut Context, (links, queries): Self::Uses<'_>, wait: &mut Wait<'_>) {
-        let Some(mut look) = self.own_result.take() else {
-            return;
-        };
-        let views = cx.node.views();
-        look.silent = self_check::unreachable_addresses(views, &cx.members(), &links.reachable);
-        if !look.silent.is_empty() && !wait.has_passed(self.report_at) {
-            self.own_result = Some(look);
-            return wait.on(Topics::INPUT);
+        if let Some(mut look) = self.own_result.take() {
+            let views = cx.node.views();
+            look.silent = self_check::unreachable_addresses(views, &cx.members(), &links.reachable);
+            if look.silent.is_empty() || wait.has_passed(self.report_at) {
+                self.requests.finish(look);
+            } else {
+                self.own_result = Some(look);
+                wait.on(Topics::INPUT);
+            }
         }
-        look.clock_ms = clock().clock.wall_ms;
-        let bytes = serde_json::to_vec(&look).unwrap_or_default();
-        for (node, ticket) in std::mem::take(&mut self.requesters) {
-            let look = bytes.clone();
+        let (requests, look) = self.requests.take_due();
+        for (node, ticket) in requests {
+            look.clock_ms = clock().clock.wall_ms;
+            let look = serde_json::to_vec(look).unwrap_or_default();
             queries.send_reply(cx, node, Message::Looked { ticket, look });
         }
     }
