@@ -68,6 +68,7 @@ mod schema;
 mod secrets;
 mod service_in_process;
 mod ssh;
+mod stalls;
 mod strays;
 mod terminal;
 mod topology;
