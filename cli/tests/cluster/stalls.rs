@@ -21,12 +21,12 @@ fn the_longest_stalls_are_compared_with_the_profile() {
     }
     assert_eq!(
         stalls.report(Profile::Default, Mode::Persistent),
-        "MACHINE STALLED during this test. Its longest stalls: 600 ms until 09:05:01.042Z, \
-         250 ms until 09:05:04.042Z, 31 ms until 09:05:03.042Z. Under the profile default, nodes \
-         stay reachable through 200 ms, and the owner keeps the disk through 480 ms."
+        "MACHINE STALLED during this test. It stalled for 0.9 of 1.0 s, longest for 600 ms until \
+         09:05:01.042Z, 250 ms until 09:05:04.042Z, 31 ms until 09:05:03.042Z. Under the profile \
+         default, nodes stay reachable through 200 ms, and the owner keeps the disk through 480 ms."
     );
     let report = stalls.report(Profile::Medium, Mode::Persistent);
-    assert!(report.starts_with("The machine kept"), "{report}");
+    assert!(report.starts_with("No single stall"), "{report}");
 }
 
 #[test]
