@@ -1,12 +1,14 @@
 //! Creating, growing and changing a cluster.
 
-use crate::world::{World, until};
+use crate::world::{World, until, use_default_profile};
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use serde_json::json;
 
 #[test]
 fn machines_join_and_a_group_moves_between_them() {
+    // This test quotes the times of this profile.
+    use_default_profile();
     let world = World::cluster(&["a", "b"]);
     world.create_workload("b", "web").done();
     assert_eq!(world.create_workload("a", "web").done()["changed"], false);

@@ -1,7 +1,7 @@
 //! `config export`, `config apply` and `--dry-run` on running clusters.
 
 use crate::fixtures::configuring::{actions, apply, export, workload_toml};
-use crate::world::World;
+use crate::world::{World, use_default_profile};
 use serde_json::json;
 
 #[test]
@@ -65,6 +65,8 @@ fn apply_shows_its_plan_and_stops_only_what_differs() {
 
 #[test]
 fn profile_is_shown_and_apply_reports_a_different_one() {
+    // This test is about a change from this profile.
+    use_default_profile();
     let world = World::cluster(&["a"]);
     assert!(world.text("a", "status").contains("PROFILE   default"));
     let file = export(&world, "a");

@@ -9,7 +9,8 @@ fn a_cluster_begins_on_three_disks_and_starts_again_on_any_two() {
     let world = World::new();
     let [second, third] = ["second", "third"].map(|name| world.serve_another_disk(name));
     let address = format!("--address={}", world.address("a"));
-    let mut create = vec!["cluster", "create", "alpha", "--name=a", &address];
+    let profile = &world.profile_option;
+    let mut create = vec!["cluster", "create", "alpha", "--name=a", &address, profile];
     for disk in [&world.disk, &second.disk] {
         create.extend(["--disk", disk]);
     }

@@ -1,6 +1,6 @@
 //! An owner whose large writes fail while its reservation commands pass.
 
-use crate::world::{World, until};
+use crate::world::{World, until, use_default_profile};
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
@@ -59,6 +59,8 @@ fn forward_requests(
 
 #[test]
 fn an_idle_owner_whose_large_writes_fail_gives_way() {
+    // An owner gives way only after several leases.
+    use_default_profile();
     let mut world = World::new();
     let fault = add_proxy(&mut world);
     world.create("a", "alpha").done();

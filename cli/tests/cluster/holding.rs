@@ -31,7 +31,7 @@ fn a_wrong_clock_fails_a_command_whose_end_is_a_time_of_day() {
     world.shift_clock("c", 24 * 3600);
     let (address, disk) = (world.address("a"), &world.disk);
     let create = format!("cluster create alpha --name a --address {address} --disk {disk}");
-    let create = format!("{create} --level 5 --yes");
+    let create = format!("{create} {} --level 5 --yes", world.profile_option);
     world.run_line("a", &create).done();
     for host in ["b", "c"] {
         world.join(host, host, &world.invite("a", &[])).done();

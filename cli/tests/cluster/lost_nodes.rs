@@ -1,7 +1,7 @@
 //! `history` says why a node was lost, once that node is back.
 
 use crate::fixtures::history::{cluster_with_web_on_a, entries};
-use crate::world::{World, until};
+use crate::world::{World, until, use_default_profile};
 use nix::sys::signal::{Signal, kill};
 
 fn wait_for_cause(world: &World, cause: &str) {
@@ -13,6 +13,8 @@ fn wait_for_cause(world: &World, cause: &str) {
 
 #[test]
 fn history_distinguishes_a_stall_from_a_restart() {
+    // This test waits for several leases.
+    use_default_profile();
     let world = cluster_with_web_on_a();
     let move_to_b = || {
         let moves = entries(&world, "a", "move").len();

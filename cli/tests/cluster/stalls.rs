@@ -43,7 +43,7 @@ fn a_failed_test_reports_a_stall_and_the_profile_of_its_cluster() {
         .output()
         .unwrap();
     let text = String::from_utf8_lossy(&failed.stdout);
-    for words in ["on purpose", "MACHINE STALLED", "the profile default"] {
+    for words in ["on purpose", "MACHINE STALLED", "the profile medium"] {
         assert!(text.contains(words), "{text}");
     }
 }

@@ -1,10 +1,12 @@
 //! Clusters without a shared disk: nodes a and b each host a quorum disk, and c is the witness.
 
 use crate::fixtures::witness::{join_witness, two_nodes, wait_for_voters};
-use crate::world::until;
+use crate::world::{until, use_default_profile};
 
 #[test]
 fn two_nodes_and_a_witness_survive_the_loss_of_each_and_a_restored_file() {
+    // This test waits for several leases.
+    use_default_profile();
     let world = two_nodes();
     join_witness(&world, "c", &world.invite("a", &["--witness"])).done();
     world.create_workload("a", "web").done();

@@ -3,7 +3,7 @@
 use crate::fixtures::admission::{
     ACCEPT, ANY_PORT, create_line, serve_without_aptpl, wait_for_owner, words,
 };
-use crate::world::{Target, World, until};
+use crate::world::{Target, World, until, use_default_profile};
 use serde_json::json;
 
 const NO_APTPL: &str = "does not keep reservations across a power loss";
@@ -41,6 +41,8 @@ fn gateways_with_separate_reservations_are_refused_by_every_command() {
 
 #[test]
 fn a_disk_without_aptpl_is_refused_before_any_disk_is_written() {
+    // Protocol level 3 does not know `medium`.
+    use_default_profile();
     let world = World::new();
     let run = |line: &str| world.run("a", &words(line));
     let sound = world.serve_another_disk("sound");

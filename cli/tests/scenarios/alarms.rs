@@ -4,7 +4,7 @@ use crate::fixtures::alarms::{add_chat_alert, expect};
 use crate::fixtures::alerting::start_mock_chat_server;
 use crate::fixtures::health::wait_for_summary;
 use crate::fixtures::witness::{join_witness, two_nodes, wait_for_voters};
-use crate::world::World;
+use crate::world::{World, use_default_profile};
 use serde_json::Value;
 use std::sync::mpsc::Receiver;
 
@@ -24,6 +24,8 @@ fn two_nodes_and_a_witness() -> (World, Receiver<Value>) {
 
 #[test]
 fn the_last_node_reports_the_lost_quorum_and_its_recovery() {
+    // An alarm waits for three leases.
+    use_default_profile();
     let (world, posted) = two_nodes_and_a_witness();
     world.kill_host("c");
     expect(&posted, "cluster-at-risk", WITNESS_IS_AWAY);
@@ -43,6 +45,8 @@ fn the_last_node_reports_the_lost_quorum_and_its_recovery() {
 
 #[test]
 fn clean_reboots_of_the_owner_and_the_witness_send_nothing() {
+    // An alarm waits for three leases.
+    use_default_profile();
     let (world, posted) = two_nodes_and_a_witness();
     let (control, control_posted) = two_nodes_and_a_witness();
     // A witness of another cluster dies later. Its alert shows that the delay has passed.
@@ -71,6 +75,8 @@ fn clean_reboots_of_the_owner_and_the_witness_send_nothing() {
 
 #[test]
 fn alerts_for_a_lost_owner_arrive_in_order_once_the_chat_is_reachable() {
+    // An alarm waits for three leases.
+    use_default_profile();
     let world = World::cluster(&["a", "b"]);
     let chat = world.address("c");
     add_chat_alert(&world, &format!("http://{chat}"));

@@ -3,7 +3,7 @@
 
 use crate::fixtures::another_disk::kill;
 use crate::namespace::{run_in_namespace, shell};
-use crate::world::{Target, World, until};
+use crate::world::{Target, World, until, use_default_profile};
 
 #[test]
 fn old_disk_redirects_a_returning_node_to_the_new_one() {
@@ -49,6 +49,8 @@ fn a_disk_that_a_member_does_not_see_is_refused_with_its_name() {
 /// on one disk and keep all acknowledged changes.
 #[test]
 fn owner_crash_during_a_move_leaves_one_authoritative_disk() {
+    // This test waits for several leases.
+    use_default_profile();
     for (number, step) in [
         "quorum disk change",
         "is moving to another",
@@ -84,6 +86,8 @@ fn owner_crash_during_a_move_leaves_one_authoritative_disk() {
 
 #[test]
 fn one_node_runs_diskless_until_the_disk_returns() {
+    // This test waits for several leases.
+    use_default_profile();
     let mut world = World::cluster(&["a", "b"]);
     world.create_workload("a", "web").done();
     world

@@ -59,7 +59,7 @@ fn a_machine_without_a_route_listens_at_its_only_address() {
         let world = World::new();
         let disk = world.disk.as_str();
         let create = ["cluster", "create", "alpha", "--name", "a", "--disk", disk];
-        let create = || world.run("a", &create);
+        let create = || world.run("a", &[&create[..], &[&world.profile_option]].concat());
         create().refused(1, "has no address");
         shell("ip address add 10.9.0.1/24 dev lan; ip address add 10.9.0.2/24 dev lan");
         create().refused(

@@ -1,7 +1,7 @@
 //! `config export`, `config apply` and `--dry-run` on running clusters.
 
 use crate::fixtures::configuring::{actions, apply, export, workload_toml};
-use crate::world::{World, until};
+use crate::world::{World, until, use_default_profile};
 use serde_json::json;
 
 #[test]
@@ -152,6 +152,8 @@ fn processor_ms(process: &str, field: usize) -> u64 {
 #[ignore = "a measurement: run it alone, with --release and --nocapture"]
 #[expect(clippy::print_stdout, reason = "the figures are its result")]
 fn figures_with_a_thousand_groups() {
+    // The published figures are for this profile.
+    use_default_profile();
     let world = World::cluster(&["a"]);
     let group = |number| {
         format!(

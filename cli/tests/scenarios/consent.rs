@@ -2,7 +2,7 @@
 
 use crate::fixtures::secrets::{files_with, set, wait_for_only_value};
 use crate::namespace::{run_in_namespace, shell};
-use crate::world::{World, until};
+use crate::world::{World, until, use_default_profile};
 
 fn wait_for_status(world: &World, host: &str, words: &str) -> String {
     until(words, || {
@@ -54,6 +54,8 @@ fn a_cut_off_node_queues_only_harmless_changes() {
 
 #[test]
 fn the_token_of_a_plan_counts_only_for_its_outage() {
+    // This test waits for several leases.
+    use_default_profile();
     let world = World::cluster(&["a", "b"]);
     let token_of_next_outage = || {
         world.kill_host("b");

@@ -2,7 +2,7 @@
 //! while the cluster runs.
 
 use crate::fixtures::disk_sets::{get_shop_value, set_shop_value, until_owner};
-use crate::world::{Target, World, until};
+use crate::world::{Target, World, until, use_default_profile};
 use serde_json::Value;
 
 fn disks(world: &World, host: &str) -> Value {
@@ -118,6 +118,8 @@ fn node_without_its_replica_and_first_disk_starts_on_the_other_two() {
 
 #[test]
 fn recovery_of_a_lost_majority_needs_every_node_and_never_splits() {
+    // This test waits for several leases.
+    use_default_profile();
     let world = World::cluster(&["a", "b", "c"]);
     let [second, third] = add_two_disks(&world);
     set_shop_value(&world, "a", "open");

@@ -145,7 +145,8 @@ fn every_disk_has_a_row_and_every_difference_an_explanation() {
 }
 
 fn compare(row: &Row) {
-    let world = World::new();
+    let mut world = World::new();
+    world.profile_option = format!("--profile={}", row.profile);
     let scene = Scene::new(&world, row);
     let (check, points) = scene.check();
     let cluster = scene.fail_over();
@@ -223,7 +224,7 @@ impl<'a> Scene<'a> {
     /// Forms a cluster of two nodes, and switches its owner off with a write still queued.
     fn fail_over(&self) -> Cluster {
         let (world, row, target) = (self.world, self.row, self.serve("quorum"));
-        let mut line = create_line(world, &[&target.disk]) + " --profile " + row.profile;
+        let mut line = create_line(world, &[&target.disk]);
         line.extend(row.option.map(|option| format!(" {option}")));
         let created = self.run(&line);
         if [9, 107].contains(&created.code) {

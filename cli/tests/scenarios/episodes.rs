@@ -2,11 +2,13 @@
 
 use crate::fixtures::episodes::{add_alert, alerts_until};
 use crate::fixtures::health::wait_for_summary;
-use crate::world::World;
+use crate::world::{World, use_default_profile};
 use serde_json::Value;
 
 #[test]
 fn a_disturbance_of_five_groups_is_one_episode() {
+    // An alarm waits for three leases.
+    use_default_profile();
     let world = World::cluster(&["a", "b"]);
     let broken = world.file("broken");
     let groups = ["one", "two", "three", "four", "five"];

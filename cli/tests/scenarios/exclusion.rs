@@ -2,7 +2,7 @@
 
 use crate::fixtures::admission::{ANY_PORT, create_line, wait_for_owner, words};
 use crate::fixtures::checking::findings_about;
-use crate::world::{Target, World, until};
+use crate::world::{Target, World, until, use_default_profile};
 use qlog::Storage as _;
 use quorum::service::founding::{self, Founding, FoundingError, LocalNode, Overwrite};
 use quorum::service::node::Places;
@@ -38,6 +38,8 @@ fn wait_for_finding(world: &World, text: &str, is_good: bool) {
 
 #[test]
 fn a_disk_that_ignores_reserve_is_refused_unless_the_cluster_exists() {
+    // This test waits for several takeovers under SCSI-2.
+    use_default_profile();
     let world = World::new();
     let serve =
         |address: &str, options: &[&str]| Target::serve_with(&world.file("weak"), address, options);

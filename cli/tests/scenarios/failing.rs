@@ -1,7 +1,7 @@
 //! Tests that groups keep running, on the same node or another, whichever component fails.
 
 use crate::namespace::{run_in_namespace, shell};
-use crate::world::{World, until};
+use crate::world::{World, until, use_default_profile};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::thread::sleep;
@@ -113,6 +113,8 @@ fn cluster_hold_prevents_group_restarts() {
 
 #[test]
 fn live_nodes_stay_online_when_a_node_and_the_disk_are_down() {
+    // Several heartbeats must fit into the sleep below.
+    use_default_profile();
     let mut world = World::cluster(&["a", "b", "c"]);
     world.kill_host("c");
     let seen = |world: &World| world.run("a", &["status"]).document;
@@ -155,6 +157,8 @@ fn timed_out_change_is_applied_when_the_disk_returns() {
 
 #[test]
 fn the_service_freezes_a_group_whose_monitor_and_keeper_hang() {
+    // This test is about the timing of the freeze.
+    use_default_profile();
     let test = "failing::the_service_freezes_a_group_whose_monitor_and_keeper_hang";
     run_in_namespace(test, || {
         let world = World::with_networks(&["a", "b"]);
@@ -187,6 +191,8 @@ fn the_service_freezes_a_group_whose_monitor_and_keeper_hang() {
 
 #[test]
 fn restarted_service_freezes_the_resources_of_a_hung_monitor() {
+    // This test is about the timing of the freeze.
+    use_default_profile();
     let world = World::cluster(&["a"]);
     world.create_workload("a", "web").done();
     let before = world.wait_for_active_instance("web");

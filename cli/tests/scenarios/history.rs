@@ -1,7 +1,7 @@
 //! `qctl history` records each outage once, with the same entry on every node.
 
 use crate::fixtures::history::{cluster_with_web_on_a, entries, wait_for_entry};
-use crate::world::{World, until};
+use crate::world::{World, until, use_default_profile};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -80,6 +80,8 @@ fn loss_of_a_node_whose_group_kept_running_becomes_a_bound() {
 
 #[test]
 fn check_says_that_a_stall_rules_out_the_fast_profile() {
+    // This test is about timing.
+    use_default_profile();
     let world = World::cluster(&["a"]);
     let service = world.service("a").unwrap();
     until("a stall to be reported", || {

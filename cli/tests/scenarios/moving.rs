@@ -3,7 +3,7 @@
 
 use crate::fixtures::witness::{hosted_disks, join_witness, two_nodes, wait_for_voters};
 use crate::namespace::{run_in_namespace, shell};
-use crate::world::{World, until};
+use crate::world::{World, until, use_default_profile};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ fn create_and_join_are_idempotent_and_reject_conflicts() {
     let other = world.serve_another_disk("other");
     let create = ["cluster", "create", "alpha", "--disk", &other.disk, "--yes"];
     world
-        .run("a", &create)
+        .run("a", &[&create[..], &[&world.profile_option]].concat())
         .refused(107, "alpha, on the quorum disk");
 
     let token = world.invite("a", &[]);
@@ -171,6 +171,8 @@ fn one_named_peer_is_enough_after_all_nodes_have_moved() {
 
 #[test]
 fn a_hosted_disk_is_dialled_at_a_named_address_but_not_at_a_proven_one() {
+    // Several probes must fit into the sleep below.
+    use_default_profile();
     let world = two_nodes();
     join_witness(&world, "c", &world.invite("a", &["--witness"])).done();
     wait_for_voters(&world, "a", &["a", "b", "c"]);

@@ -5,7 +5,7 @@
 use crate::curl::{curl, send, unix_socket_request};
 use crate::fixtures::networks::{is_reachable, network, set_links};
 use crate::namespace::{run_in_namespace, shell};
-use crate::world::{World, until};
+use crate::world::{World, until, use_default_profile};
 use serde_json::json;
 
 /// All of a node's networks except the storage network.
@@ -251,6 +251,8 @@ fn a_node_that_is_cut_off_says_that_its_groups_stand_still() {
 /// Another machine might be running the same groups, and the isolated node could not detect that.
 #[test]
 fn a_machine_that_boots_without_a_link_starts_nothing_before_somebody_says_so() {
+    // A cold start must fit into the wait below.
+    use_default_profile();
     run_in_namespace(
         "networks::a_machine_that_boots_without_a_link_starts_nothing_before_somebody_says_so",
         || {
@@ -343,7 +345,8 @@ fn create_and_join_can_be_repeated_on_a_node_with_several_addresses() {
     run_in_namespace(name, || {
         // These hosts have no default route.
         let world = World::with_networks(&["a", "b"]);
-        let created = world.run_line("a", "cluster create alpha --name a").done();
+        let create = format!("cluster create alpha --name a {}", world.profile_option);
+        let created = world.run_line("a", &create).done();
         assert_eq!(created["changed"], false);
         let joined = world.join_with_addresses("b", "b", &world.invite("a", &[]), &[]);
         assert_eq!(joined.done()["changed"], false);

@@ -156,8 +156,8 @@ fn node_with_a_full_disk_keeps_working_and_catches_up_later() {
 #[test]
 fn a_relative_disk_name_is_resolved_for_the_service() {
     let world = World::new();
-    let address = world.address("a");
-    let line = format!("cluster create alpha --name a --address {address} --yes");
+    let (address, profile) = (world.address("a"), &world.profile_option);
+    let line = format!("cluster create alpha --name a --address {address} {profile} --yes");
     let mut create = world.text_command("a", &format!("{line} --disk emu:relative?nexus=a"));
     let created = create.current_dir(world.file("")).output().unwrap();
     assert!(created.status.success(), "{created:?}");

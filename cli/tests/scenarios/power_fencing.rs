@@ -2,7 +2,7 @@
 //! real agents.
 
 use crate::fixtures::power_fencing::{add, cluster, cluster_without_b, device, set_password};
-use crate::world::{World, until};
+use crate::world::{World, until, use_default_profile};
 use nix::sys::signal::{Signal, kill};
 use serde_json::json;
 use std::fs;
@@ -243,6 +243,8 @@ fn assert_outage_ends_no_risk(world: &World) {
 
 #[test]
 fn a_group_that_awaits_a_power_off_ends_no_risk() {
+    // An alarm waits for three leases.
+    use_default_profile();
     let world = cluster(&["a", "b", "c"]);
     add(&world, &device(&world, "plug")).done();
     world
@@ -257,6 +259,8 @@ fn a_group_that_awaits_a_power_off_ends_no_risk() {
 
 #[test]
 fn a_group_that_has_lost_its_last_node_ends_no_risk() {
+    // An alarm waits for three leases.
+    use_default_profile();
     let world = World::cluster(&["a", "b", "c"]);
     world
         .run_line("a", "group create mail --only b,c --prefer b -- sleep 600")

@@ -1,6 +1,6 @@
 //! Disaster recovery, in which the operator chooses the authoritative replica.
 
-use crate::world::{World, until};
+use crate::world::{World, until, use_default_profile};
 use std::os::unix::fs::FileExt;
 
 #[test]
@@ -70,6 +70,8 @@ fn cluster_recovers_a_lost_log_from_one_replica() {
 /// The quorum disk is restored from an older backup while every machine is off.
 #[test]
 fn restoring_an_old_quorum_disk_loses_no_change() {
+    // This test waits for several takeovers.
+    use_default_profile();
     let mut world = World::cluster(&["a", "b"]);
     let run = |world: &World, args: &[&str]| world.run("a", args);
     world.create_workload("a", "web").done();

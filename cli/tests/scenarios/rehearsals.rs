@@ -2,7 +2,7 @@
 
 use crate::fixtures::admission::{ANY_PORT, create_line, words};
 use crate::fixtures::checking::findings_about;
-use crate::world::{Target, World, until};
+use crate::world::{Target, World, until, use_default_profile};
 use serde_json::Value;
 use std::time::Duration;
 use test_support::cable::Cable;
@@ -162,6 +162,8 @@ fn two_nodes_on_one_nexus_are_reported() {
 
 #[test]
 fn changes_that_become_slow_are_reported_with_a_profile_that_cures_them() {
+    // The disk must be too slow for the profile.
+    use_default_profile();
     let mut world = World::new();
     let (cable, name) = cable(&world);
     cluster(&mut world, &name, &name);
@@ -184,6 +186,8 @@ fn changes_that_become_slow_are_reported_with_a_profile_that_cures_them() {
 
 #[test]
 fn a_new_disk_with_slow_changes_is_refused_with_a_profile_that_fits() {
+    // The disk must be too slow for the profile.
+    use_default_profile();
     let world = World::new();
     let slow = Target::serve_with(&world.file("slow"), ANY_PORT, &["--behaviour=slow-changes"]);
     let refusal = |line: &str| {

@@ -31,8 +31,8 @@ fn with_witness() -> World {
 }
 
 fn create_hosted(world: &World) {
-    let address = world.address("a");
-    let line = format!("cluster create alpha --name a --address {address}");
+    let (address, profile) = (world.address("a"), &world.profile_option);
+    let line = format!("cluster create alpha --name a --address {address} {profile}");
     world.run_line("a", &line).done();
 }
 

@@ -2,7 +2,7 @@
 
 use crate::namespace::run_in_namespace;
 use crate::shortage::{self, RAISED_OOM_ADJUSTMENT, TaskLimit, oom_adjustment, status_kib};
-use crate::world::{World, until};
+use crate::world::{World, until, use_default_profile};
 use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
@@ -66,6 +66,8 @@ fn service_without_threads_fails_only_the_requests_that_need_one() {
 
 #[test]
 fn service_without_free_descriptors_freezes_for_a_hung_monitor() {
+    // This test is about the timing of the freeze.
+    use_default_profile();
     let mut world = World::cluster(&["a"]);
     world.create_workload("a", "web").done();
     world.wait_for_active_instance("web");

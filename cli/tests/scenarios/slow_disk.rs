@@ -1,12 +1,14 @@
 //! A quorum disk that becomes too slow for the cluster's profile.
 
 use crate::fixtures::checking::findings_about;
-use crate::world::{World, until};
+use crate::world::{World, until, use_default_profile};
 use std::time::Duration;
 use test_support::cable::Cable;
 
 #[test]
 fn a_slow_disk_is_named_without_an_owner_and_forgotten_when_it_recovers() {
+    // The disk must be too slow for the profile.
+    use_default_profile();
     let mut world = World::new();
     let portal = world.disk.split('/').nth(2).unwrap().to_owned();
     let cable = Cable::to(portal.parse().unwrap()).unwrap();

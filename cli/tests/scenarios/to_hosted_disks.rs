@@ -1,7 +1,7 @@
 //! Moving a running cluster from a shared disk to hosted disks, and back.
 
 use crate::fixtures::witness::{join_witness, wait_for_voters};
-use crate::world::{World, until};
+use crate::world::{World, until, use_default_profile};
 use std::net::TcpListener;
 
 const ALL: [&str; 3] = ["a", "b", "c"];
@@ -39,6 +39,8 @@ fn fail_over(world: &World, lost: &str, left: &str) -> String {
 
 #[test]
 fn a_group_keeps_its_process_both_ways_and_fails_over_after_each() {
+    // This test waits for several leases.
+    use_default_profile();
     let (mut world, instance) = shared_disk_and_witness();
     world.run_line("b", "cluster disk hosted --dry-run").done();
     assert!(!world.file("a/state/quorum-disk").exists());
@@ -69,6 +71,8 @@ fn a_group_keeps_its_process_both_ways_and_fails_over_after_each() {
 
 #[test]
 fn a_move_survives_the_loss_of_the_command_and_the_owner_both_ways() {
+    // This test waits for several leases.
+    use_default_profile();
     let (world, instance) = shared_disk_and_witness();
     let back = ["cluster", "disk", &world.disk, "--yes"];
     for (command, disks) in [(&TO_HOSTED[..], 3), (&back[..], 1)] {

@@ -5,7 +5,7 @@ use crate::fixtures::watchdog::{
     TIMEOUT, listed, now, reset_time, set_command, single_node, start_protected_group,
     wait_for_pet_after, wait_until_disarmed,
 };
-use crate::world::{World, until};
+use crate::world::{World, until, use_default_profile};
 use nix::errno::Errno;
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 use nix::sys::signal::{Signal, kill};
@@ -104,6 +104,8 @@ fn a_group_does_not_start_if_the_device_cannot_be_armed() {
 
 #[test]
 fn a_watchdog_is_used_once_it_has_reset_its_host() {
+    // This test quotes the times of this profile.
+    use_default_profile();
     let world = World::cluster(&["a", "b"]);
     let run = |line: &str| world.run_line("a", line);
     run(&set_command(&world, "b")).missed_its_goal("does not exist");

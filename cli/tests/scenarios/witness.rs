@@ -61,7 +61,8 @@ fn a_destroyed_cluster_suggests_a_command_that_works_without_its_hosted_disk() {
     assert!(page.contains("the disk on node a is released"), "{page}");
     assert!(page.contains("qctl cluster create NAME   ("), "{page}");
     let address = format!("--address={}", world.address("a"));
-    let create = ["cluster", "create", "beta", "--name=a", &address];
+    let profile = &world.profile_option;
+    let create = ["cluster", "create", "beta", "--name=a", &address, profile];
     world.run("a", &create).done();
 }
 

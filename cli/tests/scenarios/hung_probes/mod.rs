@@ -5,7 +5,7 @@ mod scenes;
 
 use crate::folder::Folder;
 use crate::namespace::shell;
-use crate::world::World;
+use crate::world::{World, use_default_profile};
 use hangs::{FrozenThread, HungMount};
 use nix::sched::{CloneFlags, unshare};
 use quorum_core::internal::{Expiry, Probe};
@@ -109,6 +109,8 @@ fn hang_each(is_selected: impl Fn(&Probe) -> bool) {
     let turns = Mutex::new(probes.iter().copied());
     let test_next = || {
         assert!(isolate());
+        // This test is about the limits of the probes, and creates many clusters in turn.
+        use_default_profile();
         let mut turn = turns.lock().unwrap_or_else(PoisonError::into_inner);
         let probe = turn.next().unwrap();
         let scene = scenes::create(probe);
