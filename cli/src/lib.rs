@@ -54,6 +54,12 @@ use quorum_arbiter::internal::process_name;
 use quorum_service::roles::Role;
 use std::process::ExitCode;
 
+/// What the fuzz targets need. This module is not part of the supported API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::pacemaker::import::import_without_host;
+}
+
 /// Runs the command in this process's arguments. It is public only for `main.rs`.
 #[doc(hidden)]
 #[must_use]

@@ -1,37 +1,50 @@
 //! The fuzz harnesses. There is one for each file of [`scsi::wire`], and others cover the state
 //! image of [`scsi::logical_unit`], network input ([`scsi::iscsi`]), the schedules of
-//! [`scsi::device::schedule`], the regions of [`qlog`], and a cluster node's inputs.
+//! [`scsi::device::schedule`], the regions of [`qlog`], the signatures on disks, and what a cluster
+//! node gets from its peers, its clients and its files.
 //!
 //! A harness feeds arbitrary bytes to a parser. The parser must not panic or return more data than
 //! it received. Every accepted value must round-trip through its encoding. The harness returns
 //! whether the parser accepted anything, so tests can check that a corpus has both accepted and
-//! rejected inputs.
+//! rejected inputs. No harness opens a file or a socket, or starts a program.
 //!
-//! * `cargo test -p fuzz` runs the harnesses on stable, over the stored corpus and a bounded set of
-//!   mutations.
-//! * `cargo +nightly fuzz run --features libfuzzer cdb` runs one under libFuzzer. Each finding
-//!   becomes a file in `corpus/`, named after the bug.
+//! * `cargo test -p fuzz` runs the harnesses over the stored corpus and a bounded set of mutations.
+//! * `fuzz/run cdb` runs one under libFuzzer, with the stable toolchain. Each finding becomes a
+//!   file in `corpus/`, named after the bug.
 //!
 //! [`TARGETS`] is the authoritative list. A test checks the manifest, `fuzz_targets/` and `corpus/`
 //! against it.
 
 mod cluster;
+mod configuration;
+mod heartbeat_seal;
+mod hosted_disk;
 mod iscsi;
 mod log_image;
 mod logical_unit;
 mod mutate;
+mod node_message;
+mod sample_cluster;
 mod schedule;
+mod service_request;
+mod signatures;
 mod update;
 mod wire;
 
 #[doc(hidden)]
 pub use SparseImage as Picture;
 pub use cluster::{cluster_copy, cluster_datagram, cluster_invitation};
+pub use configuration::{configuration_file, pacemaker_import};
+pub use heartbeat_seal::heartbeat_seal;
+pub use hosted_disk::hosted_disk;
 pub use iscsi::{iscsi_pdu, iscsi_target, iscsi_text};
 pub use log_image::{ChecksumFixes, SparseImage, log_image};
 pub use logical_unit::logical_unit;
 pub use mutate::mutations;
+pub use node_message::{node_message, node_question};
 pub use schedule::schedule;
+pub use service_request::service_request;
+pub use signatures::disk_signatures;
 pub use update::{update_copy, update_parcel, update_record};
 pub use wire::{
     capacity, cdb, inquiry, luns, mode, nvme_command, nvme_identify, nvme_report, opcodes,
@@ -54,6 +67,10 @@ targets! {
     cluster_copy,
     cluster_datagram,
     cluster_invitation,
+    configuration_file,
+    disk_signatures,
+    heartbeat_seal,
+    hosted_disk,
     inquiry,
     iscsi_pdu,
     iscsi_target,
@@ -62,14 +79,18 @@ targets! {
     logical_unit,
     luns,
     mode,
+    node_message,
+    node_question,
     nvme_command,
     nvme_identify,
     nvme_report,
     opcodes,
+    pacemaker_import,
     persistent_in,
     persistent_out,
     schedule,
     sense,
+    service_request,
     transport_id,
     transport_id_text,
     update_copy,

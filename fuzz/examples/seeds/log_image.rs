@@ -18,6 +18,17 @@ const TINY_LOG_FORMAT: Format = Format {
 
 type Region = std::sync::Arc<MemoryStorage>;
 
+fn new_log() -> Region {
+    let bytes = usize::try_from(TINY_LOG_FORMAT.region_bytes).expect("small");
+    let region = Region::new(MemoryStorage::new(bytes, 256));
+    let cluster = Cluster {
+        name: "fuzz".into(),
+        times: vec![1, 2, 3],
+    };
+    qlog::create(&*region, TINY_LOG_FORMAT, cluster, &mut |_| {}).expect("a log");
+    region
+}
+
 fn log_owner(region: &Region) -> Log<Region> {
     let found = qlog::open(Region::clone(region), &mut ()).expect("it opens");
     let owner = Owner {
@@ -31,14 +42,15 @@ fn log_owner(region: &Region) -> Log<Region> {
     found.claim(claim).expect("a claim")
 }
 
+/// Returns the outline of a log with one record, as the host of a disk sends it.
+pub(super) fn outline() -> Vec<u8> {
+    let region = new_log();
+    log_owner(&region).append_durable(b"first").expect("room");
+    qlog::open(region, &mut ()).expect("it opens").outline()
+}
+
 pub(crate) fn log_image() -> Seeds {
-    let bytes = usize::try_from(TINY_LOG_FORMAT.region_bytes).expect("small");
-    let region = Region::new(MemoryStorage::new(bytes, 256));
-    let cluster = Cluster {
-        name: "fuzz".into(),
-        times: vec![1, 2, 3],
-    };
-    qlog::create(&*region, TINY_LOG_FORMAT, cluster, &mut |_| {}).expect("a log");
+    let region = new_log();
     let picture = |rights| SparseImage {
         rights,
         unreadable: None,

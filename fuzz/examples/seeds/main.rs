@@ -1,14 +1,16 @@
 //! Writes the seed corpus: typical disk responses built from typed values, logical unit states,
-//! fault schedules and log images.
+//! fault schedules, log images and messages between nodes.
 //!
 //! Run `cargo run -p fuzz --example seeds` after adding a format. Other files in the corpus are
-//! left untouched.
+//! left untouched. Seeds that are text exist only as such files.
 
 mod cluster;
 mod emulator;
 mod iscsi;
 mod log_image;
 mod nvme;
+mod peers;
+mod signatures;
 mod wire;
 
 use std::path::Path;
@@ -40,6 +42,9 @@ fn seeds() -> Vec<(&'static str, Seeds)> {
         ("cluster_copy", cluster::cluster_copy()),
         ("cluster_datagram", cluster::cluster_datagram()),
         ("cluster_invitation", cluster::cluster_invitation()),
+        ("disk_signatures", signatures::disk_signatures()),
+        ("heartbeat_seal", peers::heartbeat_seal()),
+        ("hosted_disk", peers::hosted_disk()),
         ("inquiry", wire::inquiry()),
         ("iscsi_pdu", iscsi::iscsi_pdu()),
         ("iscsi_target", iscsi::iscsi_target()),
@@ -48,6 +53,7 @@ fn seeds() -> Vec<(&'static str, Seeds)> {
         ("logical_unit", emulator::logical_unit()),
         ("luns", wire::luns()),
         ("mode", wire::mode()),
+        ("node_message", peers::node_message()),
         ("nvme_command", nvme::nvme_command()),
         ("nvme_identify", nvme::nvme_identify()),
         ("nvme_report", nvme::nvme_report()),

@@ -7,7 +7,7 @@ use qctl_toolkit::common::text_file;
 use quorum_core::kinds::{MIRROR, POSTGRESQL};
 use quorum_resources::kinds::internal::existing_parameters;
 use quorum_resources::kinds::vm::{self, Definition};
-use quorum_resources::kinds::{self, address, handed_on, ocf, unit};
+use quorum_resources::kinds::{self, Trouble, address, handed_on, ocf, unit};
 use std::path::Path;
 
 /// The agents and services of the distributed lock manager, and those that need it.
@@ -161,7 +161,7 @@ impl Translation<'_> {
         }
         let config = self.take_parameter("config").unwrap_or_default();
         let path = Path::new(&config);
-        if !path.is_absolute() || !path.is_file() {
+        if self.draft.ignores_host || !path.is_absolute() || !path.is_file() {
             return Err(format!(
                 "the guest's definition {config} is not on this host; run the import on a node \
                  that has it"
@@ -209,7 +209,10 @@ impl Translation<'_> {
             return Err("only the DRBD resources of /etc/drbd.conf can be taken over".to_owned());
         }
         let name = self.take_parameter("drbd_resource").unwrap_or_default();
-        let query = || existing_parameters(MIRROR.name, &name);
+        let query = || match self.draft.ignores_host {
+            true => Err(Trouble("this host is ignored".into())),
+            false => existing_parameters(MIRROR.name, &name),
+        };
         let given = self.draft.drbd.get(&name).cloned().map(|(volume, minor)| {
             Parameters::from([
                 ("volume".into(), volume),
@@ -313,6 +316,9 @@ impl Translation<'_> {
     /// Validates parameters against the agent's metadata, if the agent is installed on this host.
     /// Pacemaker accepts parameters that an agent does not declare, but `config apply` does not.
     pub(super) fn check_agent_parameters(&mut self) -> Result<(), String> {
+        if self.draft.ignores_host {
+            return Ok(());
+        }
         let kind = &self.member.kind;
         let cached = self.draft.agents.entry(kind.clone());
         let Some(agent) = cached.or_insert_with(|| ocf::describe(kind).ok()) else {

@@ -194,6 +194,8 @@ pub(super) struct Draft {
     pub(super) agents: BTreeMap<String, Option<Description>>,
     /// The DRBD resources that the operator has described, by name.
     pub(super) drbd: BTreeMap<String, DrbdDevice>,
+    /// Whether this host's agents, guests and DRBD resources count as absent.
+    pub(super) ignores_host: bool,
     pub(super) omissions: BTreeSet<Omission>,
     pub(super) notes: BTreeSet<Omission>,
     names: BTreeSet<(&'static str, String)>,

@@ -96,7 +96,9 @@ impl Run for Args {
         };
         let document = cib::parse(&text).map_err(not_a_cib)?;
         let cib = Cib::of(&document).map_err(not_a_cib)?;
-        let imported = import(&cib, self.drbd).map_err(|why| {
+        let mut draft = Draft::default();
+        draft.drbd.extend(self.drbd);
+        let imported = import(&cib, draft).map_err(|why| {
             let next = "remove that part from a copy of the CIB, and import the copy";
             Failure::usage(format!("cannot import {name}: {why}"), next)
         })?;
@@ -110,9 +112,18 @@ impl Run for Args {
     }
 }
 
-fn import(cib: &Cib<'_>, drbd: Vec<(String, DrbdDevice)>) -> Result<Imported, String> {
+/// Returns the file for a CIB, as on a host that has no agents, no guests, and only the DRBD
+/// resource `r0`. Reads no file and starts no program, whatever the CIB names.
+#[must_use]
+pub fn import_without_host(text: &str) -> Option<String> {
+    let document = cib::parse(text).ok()?;
     let mut draft = Draft::default();
-    draft.drbd.extend(drbd);
+    draft.ignores_host = true;
+    draft.drbd.insert("r0".into(), ("/dev/vg0/db".into(), 0));
+    Some(import(&Cib::of(&document).ok()?, draft).ok()?.file)
+}
+
+fn import(cib: &Cib<'_>, mut draft: Draft) -> Result<Imported, String> {
     draft.fences_only_disks = fencing::covers_only_disks(cib);
     cluster::translate(cib, &mut draft);
     power::translate(cib, &mut draft);

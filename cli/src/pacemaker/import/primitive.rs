@@ -302,7 +302,8 @@ impl Translation<'_> {
             ));
         }
         // A guest is checked later, together with its group's storage.
-        if !member.facts().is_guest() {
+        let is_absent = self.draft.ignores_host && member.facts().is_agent();
+        if !member.facts().is_guest() && !is_absent {
             kinds::check(&member.kind, &member.parameters).map_err(|why| why.0)?;
         }
         for name in member.parameters.keys().filter(|name| is_secret(name)) {

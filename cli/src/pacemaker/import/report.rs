@@ -14,7 +14,7 @@ use std::io::{self, Write};
 #[derive(Default, Serialize, JsonSchema)]
 pub(crate) struct Imported {
     /// The text of the file.
-    file: String,
+    pub(super) file: String,
     /// The number of groups in the file.
     groups: usize,
     /// The number of resources in the file.

@@ -173,6 +173,21 @@ macro_rules! routes {
             pub enum Kind {
                 $($(#[$only])? #[doc = concat!("`", $path, "`")] $request,)*
             }
+
+            /// An action that is generic over the type of a request.
+            pub trait Visitor {
+                /// Acts on a request of type `R`, and returns whether that succeeded.
+                fn visit<R: super::Request>(self) -> bool;
+            }
+
+            impl Kind {
+                /// Calls the visitor with this kind's type.
+                pub fn visit(self, visitor: impl Visitor) -> bool {
+                    match self {
+                        $($(#[$only])? Self::$request => visitor.visit::<super::$request>(),)*
+                    }
+                }
+            }
         }
 
         /// Every request of the interface.

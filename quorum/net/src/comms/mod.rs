@@ -46,6 +46,11 @@ use std::net::SocketAddr;
 
 crate::compat::aliases!(comms);
 
+/// What the fuzz targets need. This module is not part of the supported API.
+pub mod internal {
+    pub use super::beats::seal::{Datagrams, Plaintext, Seal, is_sealed, session_of};
+}
+
 /// The port for heartbeats and lease grants. Log records use the next higher port.
 pub const PORT: u16 = 3343;
 

@@ -33,6 +33,7 @@ mod client;
 mod delta;
 mod dial;
 mod file;
+pub mod internal;
 mod link;
 mod marks;
 mod name;

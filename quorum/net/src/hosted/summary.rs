@@ -66,7 +66,7 @@ pub enum ReadPurpose {
 }
 
 #[derive(Encode, Decode)]
-struct Summary {
+pub(super) struct Summary {
     #[cbor(n(0), with = "minicbor::bytes")]
     outline: Vec<u8>,
     #[n(1)]
@@ -176,7 +176,7 @@ impl Summary {
         })
     }
 
-    fn open<S: Storage>(self, storage: S, replica: &Database) -> Option<(Recovered<S>, Replayed)> {
+    pub(super) fn open<S: Storage>(self, storage: S, replica: &Database) -> Option<(Recovered<S>, Replayed)> {
         let database = match &self.database {
             Some(bytes) => Database::from_bytes(bytes).ok()?,
             None => replica.is_sound().then(|| replica.clone())?,

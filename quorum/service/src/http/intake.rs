@@ -50,9 +50,9 @@ pub(super) struct Target {
     /// same text.
     pub(super) path: String,
     pub(super) is_versioned: bool,
-    query: BTreeMap<String, String>,
-    within: Duration,
-    wants_prometheus: bool,
+    pub(super) query: BTreeMap<String, String>,
+    pub(super) within: Duration,
+    pub(super) wants_prometheus: bool,
 }
 
 impl Target {

@@ -4,6 +4,7 @@ mod blocking;
 pub mod console;
 mod https;
 mod intake;
+pub mod internal;
 mod linger;
 mod response;
 mod server;

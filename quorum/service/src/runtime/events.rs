@@ -50,7 +50,7 @@ pub(super) enum Input {
 /// A notification from another node whose type belongs to a part.
 #[derive(serde::Deserialize)]
 #[serde(tag = "question", rename_all = "kebab-case")]
-enum Notification {
+pub(super) enum Notification {
     Addresses(crate::membership::introductions::Notification),
     Copies(copies::Notification),
     Secrets(crate::secrets::Notification),

@@ -25,6 +25,7 @@
 
 mod dispatch;
 mod events;
+pub mod internal;
 mod node_watch;
 mod outputs;
 mod parts;

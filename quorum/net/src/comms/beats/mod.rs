@@ -26,7 +26,7 @@ mod dial_schedule;
 mod endpoint;
 mod failure_burst;
 mod link;
-mod seal;
+pub(super) mod seal;
 mod session;
 mod sessions;
 #[cfg(test)]

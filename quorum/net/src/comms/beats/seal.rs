@@ -41,7 +41,7 @@ const EXPORTER_LABEL: &[u8] = b"EXPORTER-qctl-beats";
 
 /// One end of a session.
 #[derive(Debug)]
-pub(super) struct Seal {
+pub struct Seal {
     /// The session ID, which is the same at both ends.
     pub(super) session: u64,
     /// The sending key. It needs no rotation, because we never reach this cipher's packet limit.
@@ -60,7 +60,8 @@ impl Seal {
         Self::new(&secrets, connection.side().is_client())
     }
 
-    fn new(secrets: &[u8; SECRET_BYTES], is_client: bool) -> Option<Self> {
+    /// Derives one end of a session from the exported keying material.
+    pub fn new(secrets: &[u8; SECRET_BYTES], is_client: bool) -> Option<Self> {
         let (session, keys) = secrets.split_first_chunk()?;
         let (client, server) = keys.split_at(KEY_BYTES);
         let (ours, theirs) = if is_client {
@@ -86,7 +87,7 @@ impl Seal {
 
     /// Seals the datagrams into one packet, and returns its number and bytes. Returns `None` if a
     /// datagram is too long.
-    pub(super) fn seal<'a>(
+    pub fn seal<'a>(
         &self,
         datagrams: impl Iterator<Item = &'a [u8]>,
     ) -> Option<(u64, Vec<u8>)> {
@@ -109,7 +110,7 @@ impl Seal {
     }
 
     /// Decrypts a packet. Returns `None` if the packet fails authentication or is a replay.
-    pub(super) fn open<'a>(&self, packet: &'a mut [u8]) -> Option<Plaintext<'a>> {
+    pub fn open<'a>(&self, packet: &'a mut [u8]) -> Option<Plaintext<'a>> {
         let (head, sealed) = packet.split_at_mut_checked(HEAD_BYTES)?;
         let number = u64::from_be_bytes(*head.last_chunk()?);
         let (nonce, head) = (nonce(number), Aad::from(&*head));
@@ -125,12 +126,12 @@ impl Seal {
 }
 
 /// Returns whether this is a sealed packet rather than a QUIC packet.
-pub(super) fn is_sealed(packet: &[u8]) -> bool {
+pub fn is_sealed(packet: &[u8]) -> bool {
     packet.first() == Some(&SEALED_PACKET_TAG)
 }
 
 /// Returns the unverified session ID from a sealed packet's header.
-pub(super) fn session_of(packet: &[u8]) -> Option<u64> {
+pub fn session_of(packet: &[u8]) -> Option<u64> {
     let session = packet.get(1..)?.first_chunk()?;
     Some(u64::from_be_bytes(*session))
 }
@@ -145,15 +146,16 @@ fn nonce(number: u64) -> Nonce {
 
 /// The contents of a decrypted packet.
 #[derive(Debug)]
-pub(super) struct Plaintext<'a> {
+pub struct Plaintext<'a> {
     /// The highest packet number that the peer has accepted, or 0 if none.
-    pub(super) ack: u64,
-    pub(super) datagrams: Datagrams<'a>,
+    pub ack: u64,
+    /// The datagrams, up to the first one that is cut short.
+    pub datagrams: Datagrams<'a>,
 }
 
 /// An iterator over a packet's datagrams.
 #[derive(Debug)]
-pub(super) struct Datagrams<'a>(&'a [u8]);
+pub struct Datagrams<'a>(&'a [u8]);
 
 impl Datagrams<'_> {
     pub(super) const fn is_empty(&self) -> bool {
