@@ -176,7 +176,11 @@ impl Summary {
         })
     }
 
-    pub(super) fn open<S: Storage>(self, storage: S, replica: &Database) -> Option<(Recovered<S>, Replayed)> {
+    pub(super) fn open<S: Storage>(
+        self,
+        storage: S,
+        replica: &Database,
+    ) -> Option<(Recovered<S>, Replayed)> {
         let database = match &self.database {
             Some(bytes) => Database::from_bytes(bytes).ok()?,
             None => replica.is_sound().then(|| replica.clone())?,

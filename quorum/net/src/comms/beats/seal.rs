@@ -87,10 +87,7 @@ impl Seal {
 
     /// Seals the datagrams into one packet, and returns its number and bytes. Returns `None` if a
     /// datagram is too long.
-    pub fn seal<'a>(
-        &self,
-        datagrams: impl Iterator<Item = &'a [u8]>,
-    ) -> Option<(u64, Vec<u8>)> {
+    pub fn seal<'a>(&self, datagrams: impl Iterator<Item = &'a [u8]>) -> Option<(u64, Vec<u8>)> {
         let number = self.last.fetch_add(1, Ordering::Relaxed) + 1;
         let ack = self.replay_window().highest;
         let mut packet = Vec::with_capacity(USUAL_PACKET_BYTES);
