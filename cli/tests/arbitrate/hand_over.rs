@@ -134,6 +134,28 @@ fn lone_owner_explains_why_no_node_can_take_the_disk() {
     });
 }
 
+#[test]
+fn scsi2_hand_over_says_that_it_cannot_see_the_successor() {
+    for again in [[].as_slice(), &["--again"]] {
+        retry_if_late(|| {
+            let world = World::new();
+            let options = [&["--mode=scsi2", "--wait"], again].concat();
+            let mut first = world.start(1, &options, &["sleep", "1000"]);
+            first.until("command-started");
+            let mut second = world.start(2, &options, &["sleep", "1000"]);
+            second.until("waiting");
+            until_waiting(&world, 1, &[]);
+            let output = world.disk_verb(&["hand-over", &world.disk(1)]);
+            assert_eq!(first.until("stopped")["reason"], "released");
+            let text = String::from_utf8(output.stdout).unwrap();
+            assert!(text.contains("does not show which node takes it"), "{text}");
+            if again.is_empty() {
+                second.until("command-started");
+            }
+        });
+    }
+}
+
 // ---------------------------------------------------------------- elections
 
 #[derive(Default)]

@@ -78,10 +78,11 @@ impl Args {
                 self.within
             ));
         }
-        while presence::list(&dir, program)
-            .iter()
-            .any(|left| left.pid == owner.pid && left.key == owner.key)
-        {
+        // Under SCSI-2 there is no key, so only the state shows that the term has ended.
+        let is_same_term = |left: &Presence| {
+            left.pid == owner.pid && left.key == owner.key && left.state != "contending"
+        };
+        while presence::list(&dir, program).iter().any(is_same_term) {
             if clock::since_boot() >= end {
                 return Err(Failure::new(
                     Exit::TimedOut,
@@ -96,6 +97,9 @@ impl Args {
             std::thread::sleep(POLL_INTERVAL);
         }
         drop(request);
+        if owner.key.is_none() {
+            return Err(successor_is_unknown(&owner));
+        }
         let node = wait_for_next_owner(&owner, end, context)?;
         let report = HandedOver {
             disk: owner.disk.clone(),
@@ -303,6 +307,19 @@ fn wait_for_next_owner(owner: &Presence, end: Duration, context: &Context) -> Re
         "start qctl arbitrate --wait on the node that should take the disk",
     )
     .outcome(Outcome::Done))
+}
+
+/// A SCSI-2 reservation has no key, so no wait would reveal the next owner.
+fn successor_is_unknown(owner: &Presence) -> Failure {
+    Failure::new(
+        Exit::TimedOut,
+        format!(
+            "the owner of {} has stopped, but a SCSI-2 disk does not show which node takes it",
+            owner.disk
+        ),
+        "on each node: qctl disk held   (shows whether it is the owner)",
+    )
+    .outcome(Outcome::Done)
 }
 
 fn taken_back(owner: &Presence) -> Failure {
