@@ -62,18 +62,24 @@ pub(super) fn check_all_online(facts: &Facts) -> Result<(), Failure> {
 
 /// Checks the replies to `MayEnd`.
 pub(super) fn check_all_consent(replies: &Replies<Reply>) -> Result<(), Failure> {
-    let no_answer = |node: &String| {
-        let what = format!("{node} is unreachable or runs an older version of qctl");
-        Err(Failure::refused(what, "qctl cluster check"))
-    };
+    let refuse = |what: String| Err(Failure::refused(what, "qctl cluster check"));
     for (node, reply) in &replies.answers {
         match reply {
             Reply::Empty => {}
             Reply::Objection(objection) => return Err(objection.clone()),
-            Reply::Ended { .. } | Reply::Invalid => return no_answer(node),
+            Reply::Ended { .. } | Reply::Invalid => {
+                return refuse(format!(
+                    "{node} sent an unexpected reply; it may run another version of qctl"
+                ));
+            }
         }
     }
-    replies.unresponsive.first().map_or(Ok(()), no_answer)
+    replies.unresponsive.first().map_or(Ok(()), |node| {
+        refuse(format!(
+            "{node} did not reply in time; it may be overloaded or unreachable, or run an older \
+             version of qctl"
+        ))
+    })
 }
 
 /// Returns the error for a client whose time ends while the coordinator releases its disks.
