@@ -56,7 +56,7 @@ pub(crate) struct Args {
     disks: Vec<String>,
     #[command(flatten)]
     listen: ListenArgs,
-    /// The timing profile: fast, default, medium or classic. It cannot be changed later
+    /// The timing profile: fast, default, medium or classic. `qctl cluster set` changes it later
     #[arg(long, value_name = "NAME", default_value = "default")]
     profile: ProfileArg,
     /// The arbitration protocol: pr, or scsi2 for a disk without persistent reservations

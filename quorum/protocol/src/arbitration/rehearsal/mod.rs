@@ -12,7 +12,8 @@
 //!
 //! Invariants:
 //! * A failure counts only after [`FAILURES_TO_CONFIRM`] in a row, so a pause raises no alarm.
-//! * A result expires, whether it is good or bad.
+//! * A result expires, whether it is good or bad. Only a change that has cost the owner a round
+//!   counts at once and stays, because timing another one could cost it the disk.
 //! * No result keeps a node from contending.
 
 mod changes;
