@@ -5,7 +5,9 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 use std::cell::Cell;
+use std::fs::File;
 use std::io::{BufRead, BufReader};
+use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
@@ -26,10 +28,17 @@ pub(crate) struct RunningProcess {
     /// Whether the test suspended or killed the process. If so, the process's events are not
     /// evidence of an overloaded machine.
     signalled: Cell<bool>,
+    /// The files of the emulated disks on its command line.
+    emulated_disks: Vec<PathBuf>,
 }
 
 impl RunningProcess {
     pub(crate) fn spawn(mut command: Command) -> Self {
+        let names = command.get_args().filter_map(|word| word.to_str());
+        let emulated_disks = names
+            .filter_map(|name| name.strip_prefix("emu:")?.split('?').next())
+            .map(|file| command.get_current_dir().unwrap_or(".".as_ref()).join(file))
+            .collect();
         let mut process = command.spawn().unwrap();
         let stdout = process.stdout.take().unwrap();
         let (lines_in, lines) = channel();
@@ -45,6 +54,7 @@ impl RunningProcess {
             lines,
             seen: Vec::new(),
             signalled: Cell::new(false),
+            emulated_disks,
         }
     }
 
@@ -77,10 +87,25 @@ impl RunningProcess {
         if matches!(signal, Signal::SIGSTOP | Signal::SIGKILL) {
             self.signalled.set(true);
         }
-        kill(Pid::from_raw(self.process.id().cast_signed()), signal).unwrap();
+        let pid = self.process.id().cast_signed();
         if signal == Signal::SIGSTOP {
-            test_support::wait_until_stopped(self.process.id().cast_signed());
+            let _locks = self.lock_emulated_disks();
+            kill(Pid::from_raw(pid), signal).unwrap();
+            test_support::wait_until_stopped(pid);
+        } else {
+            kill(Pid::from_raw(pid), signal).unwrap();
         }
+    }
+
+    /// A process locks an emulated disk for each command. If it were suspended with that lock,
+    /// the disk would hang for all other nodes, which a real disk does not.
+    fn lock_emulated_disks(&self) -> Vec<File> {
+        let lock = |path| {
+            let file = File::open(path).unwrap();
+            file.lock().unwrap();
+            file
+        };
+        self.emulated_disks.iter().map(lock).collect()
     }
 
     /// Waits for the process to exit, and returns its exit code and unread output.
