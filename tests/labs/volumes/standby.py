@@ -49,14 +49,24 @@ def rescan(node: Host) -> None:
     node.sh("for scan in /sys/class/scsi_host/*/scan; do echo - - - >$scan; done")
 
 
+def swap_names(node: Host) -> None:
+    """multipathd renames the maps. After a `dmsetup rename` it can mix up their paths."""
+    for old, new in ("lun1", "old"), ("lun2", "lun1"), ("old", "lun2"):
+        node.sh(f"""
+            sed -i 's/^alias {old}$/alias {new}/' /etc/multipath.conf
+            multipathd reconfigure
+            until [ -e /dev/mapper/{new} ] && [ ! -e /dev/mapper/{old} ]; do sleep 1; done
+            udevadm settle
+        """)
+
+
 def wrong_name(san: DataSan) -> None:
     """The standby has given the name of the group's LUN to a blank one."""
-    swap = "dmsetup rename lun1 old; dmsetup rename lun2 lun1; dmsetup rename old lun2"
-    san.standby.sh(swap)
+    swap_names(san.standby)
     finding(san, "plain", "leads to the disk .* instead of ")
     moved = san.active.client.request("/groups/plain/move", {"to": san.standby.name})
     expect(not moved and san.is_reserved(), "SAFETY VIOLATION: plain was sent to another LUN")
-    san.standby.sh(swap)
+    swap_names(san.standby)
 
 
 def snapshot(san: DataSan) -> None:
