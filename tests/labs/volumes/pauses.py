@@ -66,11 +66,11 @@ def play(san: DataSan, owner: Host, rival: Host) -> None:
     say("  an owner that alone lost the disk is replaced, unmounts, and contends again")
 
 
-def free_disk(san: DataSan, successor: Host) -> None:
+def free_disk(san: DataSan) -> None:
     """A successor leaves the disk reserved, until the operator does what `disk show` says."""
     holders = san.holders()
-    expect(holders.get(2) == successor.name, f"after the stop, the holders are {holders}")
-    successor.sh(f"""
+    expect(holders.get(2) == san.active.name, f"after the stop, the holders are {holders}")
+    san.standby.sh(f"""
         qctl disk show {DISK} >/run/shown
         sh -c "$(grep -o 'qctl disk pr clear.*' /run/shown)"
     """)
@@ -93,7 +93,7 @@ def array_pause(san: DataSan) -> None:
             kill $(cat /run/arbiter)
             while grep -qs . /proc/$(cat /run/arbiter)/cmdline; do sleep 1; done
         """)
-    free_disk(san, san.active)
+    free_disk(san)
     san.active.sh(f"dd if=/dev/zero of={DISK} bs=1M count=2 oflag=direct")
     san.until_connected()
     san.until_healthy()
