@@ -115,6 +115,13 @@ fn a_service_that_is_only_an_init_script_becomes_a_resource() {
 }
 
 #[test]
+fn service_starts_after_a_forced_cleanup_that_systemd_has_missed() {
+    assert_passes_on_host(
+        "more_on_host::service_starts_after_a_forced_cleanup_that_systemd_has_missed",
+    );
+}
+
+#[test]
 fn systemd_never_restarts_an_adopted_service() {
     assert_passes_on_host("more_on_host::systemd_never_restarts_an_adopted_service");
 }

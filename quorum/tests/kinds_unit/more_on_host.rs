@@ -379,6 +379,26 @@ fn service_keeps_running_while_systemd_is_unreachable() {
 
 #[test]
 #[ignore = "another test runs it on a host of its own"]
+fn service_starts_after_a_forced_cleanup_that_systemd_has_missed() {
+    // Like an init script, this unit stays active when its processes end.
+    let unit = "[Service]\n\
+        Type=forking\nRemainAfterExit=yes\nGuessMainPID=no\n\
+        ExecStart=/bin/sh -c 'echo start >>SHARED/commands; sleep 1000 &'\n";
+    install_unit("remains.service", unit);
+    let mut service = service_resource("remains");
+    start(&mut *service);
+    systemctl(&["stop", "dbus.socket", "dbus.service"]);
+    service.clear().unwrap();
+    systemctl(&["start", "dbus.socket"]);
+    assert!(is_active("remains"));
+
+    start(&mut *service);
+    service.check(true).unwrap();
+    assert_eq!(read_command_log(), "start\nstart\n");
+}
+
+#[test]
+#[ignore = "another test runs it on a host of its own"]
 fn sap_instance_with_a_unit_must_be_run_as_that_service() {
     let instance = "HA1_D07_sapha1".to_owned();
     let parameters = BTreeMap::from([("InstanceName".to_owned(), instance)]);

@@ -236,6 +236,10 @@ impl Service {
         })?;
         self.reload_parts();
         self.note.put(Stage::Applied, "")?;
+        // If systemd has missed a forced cleanup, it takes the unit for active and ignores a start.
+        if self.has_remains(report)? {
+            self.stop_parts(report)?;
+        }
         for place in 0..self.parts.len() {
             self.parts[place].prepare_start()?;
             let name = self.parts[place].name.clone();
@@ -332,21 +336,71 @@ impl Service {
             let _killed_anyway = systemd.map(|systemd| systemd.begin_stop(&part.name));
         }
         self.parts.iter().try_for_each(Part::kill)?;
+        if let Some(systemd) = systemd {
+            self.remove_cgroups(systemd);
+        }
+        Ok(())
+    }
+
+    /// Stops all parts of the service through systemd.
+    fn stop_parts(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
+        self.drop_in().forbid_start();
+        self.reload_parts();
+        self.parts.iter().try_for_each(Part::kill_if_frozen)?;
+        // Stop triggers first, since they would restart their services. systemd stops the other
+        // parts together with the main service, so each remaining job just waits for one part to
+        // stop.
+        let (triggers, others): (Vec<&Part>, Vec<&Part>) = self
+            .parts
+            .iter()
+            .partition(|part| name::is_trigger(&part.name));
+        let names = triggers.into_iter().chain(others);
+        let names: Vec<String> = names.map(|part| part.name.clone()).collect();
+        for name in &names {
+            // A scope disappears as soon as it is empty.
+            let is_over = name::is_scope(name) && scope_inode(name).is_none();
+            if !is_over {
+                report(&format!("systemd is stopping {name}"));
+                let stopped = self.run_job("StopUnit", name, report);
+                if !name::is_scope(name) {
+                    stopped?;
+                }
+            }
+        }
+        self.parts.iter().try_for_each(Part::wait_for_exit)?;
+        for name in &names {
+            // Being killed should not leave the unit marked as failed.
+            let _had_not_failed = self.call(|systemd| systemd.reset_failed(name));
+        }
+        let is_left = |part: &Part| part.is_service() && part.unit_cgroup().is_some();
+        if self.parts.iter().any(is_left)
+            && let Ok(systemd) = Systemd::connect_with_timeout(FORCED_STOP_TIMEOUT)
+        {
+            self.remove_cgroups(&systemd);
+        }
+        Ok(())
+    }
+
+    /// Waits briefly until systemd has given up the cgroups of the services, and removes them.
+    ///
+    /// systemd keeps a cgroup whose processes outlast the stop, until it sees that it is empty. If
+    /// we removed it earlier, systemd would not create it again, and the next start would fail.
+    fn remove_cgroups(&self, systemd: &Systemd) {
         let services = || self.parts.iter().filter(|part| part.is_service());
-        let is_down = |part: &Part| {
-            let state = systemd.map(|systemd| systemd.service_state(&systemd.load(&part.name)?));
-            state.is_some_and(|state| state.is_ok_and(|state| state.is_down()))
+        let is_given_up = |part: &Part| -> Result<bool, SystemdError> {
+            let unit = systemd.load(&part.name)?;
+            let is_down = systemd.service_state(&unit)?.is_down();
+            Ok(is_down && (part.unit_cgroup().is_none() || !systemd.has_cgroup(&unit)?))
         };
         let until = now() + FORCED_STOP_TIMEOUT;
-        while !services().all(is_down) {
-            if systemd.is_none() || now() >= until {
+        while !services().all(|part| is_given_up(part).unwrap_or(false)) {
+            if now() >= until {
                 // The leftover cgroup blocks the unit's commands until the service starts again.
-                return Ok(());
+                return;
             }
             sleep(POLL_INTERVAL);
         }
         services().for_each(Part::remove_cgroup);
-        Ok(())
     }
 }
 
@@ -408,36 +462,7 @@ impl Kind for Service {
     }
 
     fn stop(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
-        self.drop_in().forbid_start();
-        self.reload_parts();
-        self.parts.iter().try_for_each(Part::kill_if_frozen)?;
-        // Stop triggers first, since they would restart their services. systemd stops the other
-        // parts together with the main service, so each remaining job just waits for one part to
-        // stop.
-        let (triggers, others): (Vec<&Part>, Vec<&Part>) = self
-            .parts
-            .iter()
-            .partition(|part| name::is_trigger(&part.name));
-        let names = triggers.into_iter().chain(others);
-        let names: Vec<String> = names.map(|part| part.name.clone()).collect();
-        for name in &names {
-            // A scope disappears as soon as it is empty.
-            let is_over = name::is_scope(name) && scope_inode(name).is_none();
-            if !is_over {
-                report(&format!("systemd is stopping {name}"));
-                let stopped = self.run_job("StopUnit", name, report);
-                if !name::is_scope(name) {
-                    stopped?;
-                }
-            }
-        }
-        self.parts.iter().try_for_each(Part::wait_for_exit)?;
-        for name in &names {
-            // Being killed should not leave the unit marked as failed.
-            let _had_not_failed = self.call(|systemd| systemd.reset_failed(name));
-        }
-        let services = self.parts.iter().filter(|part| part.is_service());
-        services.for_each(Part::remove_cgroup);
+        self.stop_parts(report)?;
         self.note.remove();
         Ok(())
     }

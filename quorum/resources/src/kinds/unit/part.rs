@@ -132,11 +132,16 @@ impl Part {
         Ok(())
     }
 
+    pub(super) fn is_frozen(&self) -> bool {
+        self.unit_cgroup().is_some_and(|tree| tree.is_frozen())
+    }
+
     /// Kills this unit if it is frozen, because a systemd job would block on a frozen unit.
     pub(super) fn kill_if_frozen(&self) -> Outcome {
-        match self.unit_cgroup() {
-            Some(tree) if tree.is_frozen() => self.kill(),
-            Some(_) | None => Ok(()),
+        if self.is_frozen() {
+            self.kill()
+        } else {
+            Ok(())
         }
     }
 

@@ -237,6 +237,12 @@ impl Systemd {
         Ok(began < elapsed && elapsed <= tested && !has_passed)
     }
 
+    /// Returns whether systemd believes that the service has a cgroup.
+    pub(super) fn has_cgroup(&self, unit: &LoadedUnit) -> Result<bool, SystemdError> {
+        let path: String = self.property(unit, SERVICE_INTERFACE, "ControlGroup")?;
+        Ok(!path.is_empty())
+    }
+
     /// Returns the service's slice.
     pub(super) fn slice(&self, unit: &LoadedUnit) -> Result<String, SystemdError> {
         self.property(unit, SERVICE_INTERFACE, "Slice")

@@ -8,7 +8,35 @@ use nix::unistd::Pid;
 use std::collections::BTreeSet;
 use std::path::Path;
 
+/// Returns whether a service that systemd considers active has the processes that it needs.
+fn is_alive(part: &Part, state: &ServiceState) -> bool {
+    match state.main_process {
+        Some(pid) => Path::new("/proc").join(pid.to_string()).exists(),
+        // Some services have no main process, and oneshot services have no processes at all.
+        None => state.is_oneshot || state.sub != "exited" || part.has_processes(),
+    }
+}
+
 impl Service {
+    /// Returns whether an earlier run is frozen, or is dead although systemd considers it active.
+    pub(super) fn has_remains(&mut self, report: &mut dyn FnMut(&str)) -> Result<bool, Trouble> {
+        if self.parts.iter().any(Part::is_frozen) {
+            return Ok(true);
+        }
+        for index in 0..self.parts.len() {
+            let name = self.parts[index].name.clone();
+            if self.parts[index].is_service() {
+                let state = self.call_with_retry(report, |systemd, _| {
+                    systemd.service_state(&systemd.load(&name)?)
+                })?;
+                if state.is_up() && !is_alive(&self.parts[index], &state) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
     fn check_part(&mut self, index: usize) -> Outcome {
         let name = self.parts[index].name.clone();
         if self.parts[index].is_scope() {
@@ -49,12 +77,7 @@ impl Service {
             return Err(self.error_with_log(&name, &format!("{name} is {active} ({result})")));
         }
         part.had_process = state.main_process.is_some();
-        let is_alive = match state.main_process {
-            Some(pid) => Path::new("/proc").join(pid.to_string()).exists(),
-            // Some services have no main process, and oneshot services have no processes at all.
-            None => state.is_oneshot || state.sub != "exited" || part.has_processes(),
-        };
-        if is_alive {
+        if is_alive(part, &state) {
             Ok(())
         } else {
             Err(self.error_with_log(&name, &format!("{name} has no processes left")))
