@@ -383,7 +383,8 @@ fn service_starts_after_a_forced_cleanup_that_systemd_has_missed() {
     // Like an init script, this unit stays active when its processes end.
     let unit = "[Service]\n\
         Type=forking\nRemainAfterExit=yes\nGuessMainPID=no\n\
-        ExecStart=/bin/sh -c 'echo start >>SHARED/commands; sleep 1000 &'\n";
+        ExecStart=/bin/sh -c 'echo start >>SHARED/commands; sleep 1000 &'\n\
+        ExecStop=/bin/sh -c 'echo stop >>SHARED/commands'\n";
     install_unit("remains.service", unit);
     let mut service = service_resource("remains");
     start(&mut *service);

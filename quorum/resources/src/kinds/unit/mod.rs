@@ -238,6 +238,8 @@ impl Service {
         self.note.put(Stage::Applied, "")?;
         // If systemd has missed a forced cleanup, it takes the unit for active and ignores a start.
         if self.has_remains(report)? {
+            self.ensure_cgroups(report)?;
+            self.parts.iter().for_each(Part::block_and_freeze);
             self.stop_parts(report)?;
         }
         for place in 0..self.parts.len() {
@@ -320,6 +322,19 @@ impl Service {
             Some(why) if !self.parts.iter().any(runs) => Err(why.clone()),
             Some(_) | None => Ok(()),
         }
+    }
+
+    /// Gives each service a cgroup, without which its commands cannot be blocked.
+    fn ensure_cgroups(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
+        for place in 0..self.parts.len() {
+            let name = self.parts[place].name.clone();
+            if self.parts[place].is_service() {
+                let slice = self
+                    .call_with_retry(report, |systemd, _| systemd.slice(&systemd.load(&name)?))?;
+                self.parts[place].ensure_cgroup(&slice)?;
+            }
+        }
+        Ok(())
     }
 
     /// Forcibly stops all parts of the service on this node.
@@ -431,15 +446,7 @@ impl Kind for Service {
         self.discover_scopes(true);
         report("");
         self.check_active()?;
-        for place in 0..self.parts.len() {
-            let name = self.parts[place].name.clone();
-            if self.parts[place].is_service() {
-                let slice = self
-                    .call_with_retry(report, |systemd, _| systemd.slice(&systemd.load(&name)?))?;
-                self.parts[place].ensure_cgroup(&slice)?;
-            }
-        }
-        Ok(())
+        self.ensure_cgroups(report)
     }
 
     fn check(&mut self, thorough: bool) -> Outcome {
