@@ -172,11 +172,11 @@ class Lab:
         self.targets[name] = self.start("array", line)
         self.targets[name].until("iscsi://")
 
-    def create(self, name: str, size: str = "64MiB") -> None:
-        """Creates a blank disk. It has two addresses, of which `disk` names the first."""
+    def create(self, name: str, size: str = "64MiB", options: str = "") -> None:
+        """Creates a blank disk. A target gets `options` and two addresses; `disk` names one."""
         port = self.ports.setdefault(name, 3261 + len(self.ports))
         if self.kind == "iscsi":
-            self.serve(name, f"--listen 127.0.0.1:{port} --listen 127.0.0.2:{port}", size)
+            self.serve(name, f"--listen 127.0.0.1:{port} --listen 127.0.0.2:{port} {options}", size)
         else:
             disk = f"'emu:/tmp/{name}?nexus=maker&size={size}'"
             self.run(

@@ -421,6 +421,8 @@ def pause(lab: Lab, measure: Command) -> None:
 def leftovers(
     lab: Lab, write: Command, clean_up: Command, clear: Command, clear_own: Command
 ) -> None:
+    # On a quick disk, the benchmark has a key too briefly for a kill to hit. Only a target is slow.
+    lab.create("spare", options="--behaviour standard,slow-changes")
     spare = lab.disk("a", "spare")
     lab.run("a", write)
     expect_free(lab, spare)
@@ -433,7 +435,8 @@ def leftovers(
         benchmark.stop(signal.SIGKILL)
         return "0x" in lab.run("c", f"qctl disk pr status {lab.disk('c', 'spare')}")
 
-    until("a killed benchmark leaves its key", has_left_a_key)
+    if lab.kind == "iscsi":
+        until("a killed benchmark leaves its key", has_left_a_key)
     lab.run("a", clean_up.replacing("DISK", spare))
     expect_free(lab, spare)
     reserve(lab, "a", "0xa")
