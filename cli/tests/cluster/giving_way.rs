@@ -6,6 +6,9 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+/// The operation code of WRITE (10). A standby's rehearsal sends as much data, but with VERIFY.
+const WRITE_10: u8 = 0x2a;
+
 /// Puts a proxy in front of the world's disk. Once the returned flag is set, the next session that
 /// writes more than a jumbo frame has all such writes refused.
 fn add_proxy(world: &mut World) -> Arc<AtomicBool> {
@@ -46,7 +49,7 @@ fn forward_requests(
         let data_bytes = u32::from_be_bytes([0, pdu[5], pdu[6], pdu[7]]) as usize;
         pdu.resize(48 + data_bytes.next_multiple_of(4), 0);
         from.read_exact(&mut pdu[48..])?;
-        let is_write = pdu[0] & 0x3f == 1 && pdu[1] & 0x20 != 0;
+        let is_write = pdu[0] & 0x3f == 1 && pdu[32] == WRITE_10;
         if is_write && u32::from_be_bytes(pdu[20..24].try_into().unwrap()) > 9000 {
             is_faulty |= is_armed.swap(false, Ordering::SeqCst);
             if is_faulty {
@@ -64,8 +67,8 @@ fn an_idle_owner_whose_large_writes_fail_gives_way() {
     let mut world = World::new();
     let fault = add_proxy(&mut world);
     world.create("a", "alpha").done();
-    world.create_workload("a", "web").done();
     world.join("b", "b", &world.invite("a", &[])).done();
+    world.create_workload("a", "web").done();
     let instance = world.wait_for_active_instance("web");
 
     fault.store(true, Ordering::SeqCst);
