@@ -34,8 +34,8 @@ ELSEWHERE = [
     ("performance.md", "mkdir -p target/release-0.1.5 && git archive", "benches/figures"),
     ("performance.md", "(cd target/release-0.1.5 && cargo build", "benches/figures"),
     ("performance.md", "benches/figures run", "benches/figures"),
-    ("performance.md", "cargo build --bin qctl --example follower_", "tests/labs/follower-lab"),
-    ("performance.md", "chrt -f 1 tests/labs/follower-lab", "tests/labs/follower-lab"),
+    ("performance.md", "cargo build --example follower_reads", "tests/labs/follower-lab"),
+    ("performance.md", "tests/labs/follower-lab --seconds", "tests/labs/follower-lab"),
 ]
 
 # The commands that nothing runs, and why.
