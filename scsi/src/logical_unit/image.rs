@@ -18,7 +18,7 @@ use super::config::{Config, SERIAL_MAX};
 use super::nexus::Nexus;
 use super::persistent::{ActiveReservation, Persistent, REGISTRATIONS_MAX, Registrant};
 use super::rng::Rng;
-use super::tasks::{TASKS_MAX, Tag, Task, TaskSet};
+use super::tasks::{TAGS_END, TASKS_MAX, Tag, Task, TaskSet};
 use super::{ATTENTIONS_MAX, LogicalUnit, NEXUSES_MAX};
 use crate::reservation::{Attention, Key, ReservationType};
 use crate::wire::cdb::Cdb;
@@ -394,10 +394,9 @@ impl<'a> Reader<'a> {
             });
         }
         tasks.next = self.u64("the next tag")?;
-        // Task tags count up from 0, and in practice never reach half of their range.
         let ascend = tasks.waiting.is_sorted_by(|one, other| one.tag < other.tag);
         let last = tasks.waiting.last().map(|task| task.tag);
-        if !ascend || last >= Some(Tag(tasks.next)) || tasks.next > u64::MAX / 2 {
+        if !ascend || last >= Some(Tag(tasks.next)) || tasks.next > TAGS_END {
             return Err(self.field_error("tags that are not in order"));
         }
         for _ in 0..self.count(TASKS_MAX, "too many aborted tasks")? {

@@ -10,6 +10,9 @@ use crate::wire::cdb::Cdb;
 /// Linux's default queue depth for a LUN.
 pub const TASKS_MAX: usize = 64;
 
+/// The end of the range of tags. No unit counts this far, but an image can claim to be close.
+pub(super) const TAGS_END: u64 = u64::MAX / 2;
+
 /// Identifies an accepted command, for [`super::LogicalUnit::run`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Tag(pub(super) u64);
@@ -34,9 +37,9 @@ pub(super) struct TaskSet {
 }
 
 impl TaskSet {
-    /// Queues a command. Returns `None` if the set is full.
+    /// Queues a command. Returns `None` if the set is full, or no tag is left.
     pub(super) fn add(&mut self, nexus: &Nexus, cdb: &Cdb, data_out: &[u8]) -> Option<Tag> {
-        if self.waiting.len() >= TASKS_MAX {
+        if self.waiting.len() >= TASKS_MAX || self.next >= TAGS_END {
             return None;
         }
         let tag = Tag(self.next);
