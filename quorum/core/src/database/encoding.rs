@@ -12,7 +12,7 @@
 use super::epochs::{EpochStart, Epochs};
 use super::reply_cache::{Entry, ReplyCache};
 use super::tree::Tree;
-use super::{Database, Key, Value};
+use super::{Database, Key, Value, is_in_range};
 use crate::ids::{ClusterId, Position};
 use crate::views::ViewCache;
 use minicbor::decode::Error;
@@ -120,7 +120,7 @@ impl<'b, C> Decode<'b, C> for Database {
         let fits = last.map_or(position == Position::START, |last| {
             last.number == position.epoch && last.first <= position.place
         });
-        if position.place > Position::HIGHEST || position.epoch.0 > Position::HIGHEST {
+        if !is_in_range(position) {
             return Err(wrong("the position is out of range"));
         }
         if !fits || cluster.is_none() != (position == Position::START) {

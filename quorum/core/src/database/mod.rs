@@ -231,9 +231,12 @@ impl Database {
         let epoch_fits = if begins {
             position.epoch > copy.epoch
         } else {
-            position.epoch == copy.epoch
+            position.epoch == copy.epoch && !self.epochs().is_empty()
         };
-        if !epoch_fits || position.place.checked_sub(1) != Some(copy.place) {
+        if !epoch_fits
+            || !is_in_range(position)
+            || position.place.checked_sub(1) != Some(copy.place)
+        {
             return Err(ApplyError::Disorder(position));
         }
         self.apply(transaction);
@@ -375,6 +378,11 @@ impl Database {
             forgotten,
         ])
     }
+}
+
+/// Returns whether a snapshot may have this position.
+const fn is_in_range(position: Position) -> bool {
+    position.place <= Position::HIGHEST && position.epoch.0 <= Position::HIGHEST
 }
 
 #[cfg(test)]

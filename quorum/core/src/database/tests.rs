@@ -149,6 +149,26 @@ fn replica_accepts_only_the_next_transaction() {
     );
 }
 
+#[test]
+fn replica_refuses_a_transaction_after_which_its_snapshot_would_not_open() {
+    let mut empty = Writer {
+        replica: Database::new(),
+    };
+    let change = empty.next(TransactionPayload::Change(Vec::new()));
+    let mut epoch = empty.next(TransactionPayload::Epoch {
+        mark: 1,
+        effects: Vec::new(),
+    });
+    epoch.position.epoch = Epoch(Position::HIGHEST + 1);
+    for transaction in [change, epoch] {
+        let refused = empty.replica.follow(&transaction);
+        assert_eq!(refused, Err(ApplyError::Disorder(transaction.position)));
+    }
+    empty.begin_epoch(Position::HIGHEST);
+    let bytes = empty.replica.to_bytes();
+    assert_eq!(Database::from_bytes(&bytes), Ok(empty.replica));
+}
+
 /// The same log index is used twice: first by a record that the disk lost, then in the next epoch.
 #[test]
 fn a_position_of_a_lost_record_is_not_known() {
