@@ -47,7 +47,7 @@ impl Writer {
 
     fn begin_epoch(&mut self, number: u64) -> Transaction {
         let mut transaction = self.next(TransactionPayload::Epoch {
-            mark: number * 11,
+            mark: number.wrapping_mul(11),
             effects: Vec::new(),
         });
         transaction.position.epoch = Epoch(number);
