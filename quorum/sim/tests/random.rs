@@ -113,6 +113,10 @@ const REGRESSION_SEEDS: &[(u64, &str)] = &[
         160_017_958_696_130,
         "the checker took a winner that released before its Held event for a deposed owner",
     ),
+    (
+        149_984_754_623_591,
+        "after a pause, a challenger's four keys used up the reads of the owner's last round",
+    ),
 ];
 
 #[test]

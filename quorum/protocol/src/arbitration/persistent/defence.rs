@@ -38,7 +38,8 @@
 //! valid only until another number or a power-on is seen.
 //!
 //! Invariants: a round has at most one state-changing command in flight, and reads at most
-//! [`READS_MAX`] times; no round starts once the application has stopped sending keep-alives.
+//! [`LAST_ROUND_READS_MAX`] times; no round starts once the application has stopped sending
+//! keep-alives.
 
 use super::super::guards::Guard;
 use super::super::internal::InternalGuard;
@@ -58,6 +59,9 @@ use std::time::Duration;
 /// Maximum number of reads per round. Each sweep, conflict or attention needs another read. The
 /// round ends with the defend interval in any case.
 const READS_MAX: u32 = 8;
+/// The maximum for the last round before the proof expires, which can leave nothing to the next.
+/// A challenger may need a new key for each of its paths, and each of those keys costs two reads.
+const LAST_ROUND_READS_MAX: u32 = 64;
 /// A round fails after the disk has kept a supposedly removed key this many times in a row.
 const IGNORED_REMOVALS_MAX: u32 = 2;
 /// Maximum number of consecutive attempts to re-enable APTPL.
@@ -99,7 +103,8 @@ struct Aptpl {
 struct Round {
     /// Outstanding reads.
     reads: BTreeMap<PathId, CommandId>,
-    reads_left: u32,
+    /// How often the state has been read.
+    times_read: u32,
     /// The outstanding change, if any.
     change: Option<CommandId>,
     /// The registrations being removed.
@@ -258,13 +263,12 @@ impl Persistent {
 
     fn start_round(&mut self) {
         self.paths.count_down_to_retry();
-        let reads_left = READS_MAX;
         let found_at = self.dispatch.now;
         if let Phase::Owning(owning) = &mut self.phase {
             owning.round_pending = false;
             owning.round = Some(Round {
                 reads: BTreeMap::new(),
-                reads_left,
+                times_read: 0,
                 change: None,
                 sweep: Vec::new(),
                 removals: Removals::default(),
@@ -298,11 +302,16 @@ impl Persistent {
         round.change = None;
         round.clean_at = None;
         round.sweep.clear();
-        if round.reads_left == 0 {
+        let reads_max = if owning.term.expires_before_next_round(&self.dispatch) {
+            LAST_ROUND_READS_MAX
+        } else {
+            READS_MAX
+        };
+        if round.times_read >= reads_max {
             self.on_round_failed("the state of the disk keeps changing");
             return;
         }
-        round.reads_left -= 1;
+        round.times_read += 1;
         for path in paths {
             if !self.dispatch.is_busy(path) {
                 let id = self.dispatch.perform(path, Verb::ReadState);
