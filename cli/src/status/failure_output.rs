@@ -7,7 +7,7 @@ use qctl_toolkit::common::output::DETAIL_STYLE;
 use qctl_toolkit::common::screen::Screen;
 use qctl_toolkit::common::table::{Table, styled};
 use quorum::service::node::{Group, Status};
-use quorum::service::requests::{FailedOutput, GetHistory, GetOutput};
+use quorum::service::requests::{FailedOutput, GetHistory, GetOutput, Outage};
 use quorum_core::history::Kind;
 use quorum_core::kinds::TypeFacts;
 use schemars::JsonSchema;
@@ -44,11 +44,29 @@ fn is_superseded(host: &Host, output: &FailedOutput) -> bool {
     let mut request = GetHistory::default();
     request.group = Some(output.group.clone());
     host.ask(&request, QUERY_TIMEOUT).is_ok_and(|history| {
-        let entries = history.groups.iter().flat_map(|group| &group.entries);
-        let last = entries.rev().find(|entry| !entry.planned);
-        // Both times are RFC 3339 in UTC, which sorts as text.
-        last.is_some_and(|last| last.kind != Kind::Failure.name() && last.start > output.time)
+        let mut groups = history.groups.iter();
+        groups.any(|group| predates_another_cause(&output.time, &group.entries))
     })
+}
+
+/// Returns whether `time` precedes the last unplanned outage, and that outage is not a failure.
+fn predates_another_cause(time: &str, outages: &[Outage]) -> bool {
+    let mut earlier = outages.iter().rev().skip_while(|outage| outage.planned);
+    let last = earlier.next();
+    let Some(last) = last.filter(|last| last.kind != Kind::Failure.name()) else {
+        return false;
+    };
+    let Some(time) = timestamps::parse_zoned_timestamp(time) else {
+        return false;
+    };
+    let ms_into = |outage: &Outage| {
+        let start = timestamps::parse_zoned_timestamp(&outage.start)?;
+        Some((time - start).whole_milliseconds())
+    };
+    let precedes_end =
+        |outage: &Outage| ms_into(outage).is_some_and(|ms| ms <= outage.length_ms.into());
+    // The loss of a node is dated from its last heartbeat, which can be older than the outage before.
+    ms_into(last).is_some_and(|ms| ms < 0) || earlier.next().is_some_and(precedes_end)
 }
 
 /// Returns the groups whose commands may have failed, each with its reason. The captured output
@@ -157,5 +175,49 @@ impl CapturedOutput {
             table.write_paragraph(screen, page)?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Outage, predates_another_cause};
+    use serde_json::json;
+
+    fn at(ms: u64) -> String {
+        format!("2027-01-04T20:14:34.{ms:03}Z")
+    }
+
+    fn outage(kind: &str, start_ms: u64, length_ms: u64) -> Outage {
+        let document = json!({
+            "start": at(start_ms), "length_ms": length_ms, "is_bound": false, "bound": null,
+            "ongoing": false, "planned": kind == "move", "kind": kind, "cause": "", "phases": [],
+        });
+        serde_json::from_value(document).unwrap()
+    }
+
+    #[test]
+    fn output_of_an_earlier_failure_is_superseded_by_a_loss_that_is_dated_before_it() {
+        let outages = [outage("failure", 368, 21), outage("node-lost", 340, 7800)];
+        assert!(predates_another_cause(&at(362), &outages));
+        assert!(predates_another_cause(&at(389), &outages));
+        assert!(!predates_another_cause(&at(390), &outages));
+    }
+
+    #[test]
+    fn only_a_later_unplanned_outage_with_another_cause_supersedes_output() {
+        let is_superseded = |outages: &[Outage]| predates_another_cause(&at(100), outages);
+        assert!(is_superseded(&[
+            outage("freeze", 200, 9),
+            outage("move", 300, 9)
+        ]));
+        assert!(!is_superseded(&[
+            outage("freeze", 200, 9),
+            outage("failure", 300, 9)
+        ]));
+        assert!(!is_superseded(&[
+            outage("freeze", 50, 9),
+            outage("move", 300, 9)
+        ]));
+        assert!(!is_superseded(&[]));
     }
 }
