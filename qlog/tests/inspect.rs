@@ -404,6 +404,31 @@ fn extract_fails_when_superblocks_were_lost() {
     }
 }
 
+#[test]
+fn a_lost_epoch_is_corruption_even_if_the_log_opens() {
+    let storage = new_region();
+    claim(&storage, 1).append_durable(b"a record").unwrap();
+    let mut image = storage.image();
+    let log = claim(&storage, 2);
+    for number in 1..=10_u8 {
+        log.append_durable(&[number; 20_000]).unwrap();
+    }
+    // Of the second epoch, only the last segment remains.
+    let segments = inspect_quietly(&storage).log.unwrap().segments;
+    let last = segments.iter().max_by_key(|one| one.generation).unwrap();
+    let [start, end] = [last.offset, last.offset + last.bytes].map(|at| at.try_into().unwrap());
+    image[start..end].copy_from_slice(&storage.image()[start..end]);
+
+    let inspection = inspect_quietly(&MemoryStorage::from_image(image, 4096));
+    assert!(inspection.refused.is_none(), "{:?}", inspection.refused);
+    let parts = unhealthy_parts(&inspection);
+    let [(name, Health::Corrupt { why, .. })] = &parts[..] else {
+        panic!("{parts:?}");
+    };
+    assert_eq!(*name, format!("segment {}", last.index));
+    assert!(why.contains("superblocks were lost"), "{why}");
+}
+
 #[derive(Default)]
 struct Records(Vec<(Lsn, Vec<u8>)>);
 

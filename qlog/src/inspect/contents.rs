@@ -3,7 +3,7 @@
 use super::health::{RESTORE_ADVICE, STORE_AGAIN_ADVICE};
 use super::{Health, Part};
 use crate::catalogue::{Catalogue as List, Object};
-use crate::error::OpenError;
+use crate::error::{Corrupt, OpenError};
 use crate::guards::Guards;
 use crate::ids::Lsn;
 use crate::layout::CATALOGUE_SLOTS;
@@ -199,6 +199,8 @@ pub(super) struct Contents {
     pub(super) kept_from: Option<Lsn>,
     /// The last record that a good checkpoint covers.
     pub(super) covered: Lsn,
+    /// The first segment head of an epoch that no superblock records.
+    pub(super) unknown_epoch: Option<Corrupt>,
 }
 
 pub(super) fn inspect_contents<S: Storage>(
@@ -214,14 +216,10 @@ pub(super) fn inspect_contents<S: Storage>(
     let objects_changed = previous.is_some_and(|previous| previous.number < superblock.objects);
     let older_is_usable = matches!(&second, Some(Ok(_))) && !objects_changed;
     let heads = heads::read_heads(storage, shared);
-    let lost = match (
-        &first,
-        heads::unknown_epoch_error(shared, superblock, &heads),
-    ) {
-        (_, Some(ahead)) => Some(ahead.what),
-        (Some(Err(_)), None) if objects_changed => {
-            Some("the newest catalogue is damaged".to_owned())
-        }
+    let unknown_epoch = heads::unknown_epoch_error(shared, superblock, &heads);
+    let lost = match (&first, &unknown_epoch) {
+        (_, Some(ahead)) => Some(ahead.what.as_str()),
+        (Some(Err(_)), None) if objects_changed => Some("the newest catalogue is damaged"),
         _ => None,
     };
     let mut catalogues: Vec<Catalogue> = (0..CATALOGUE_SLOTS)
@@ -260,6 +258,7 @@ pub(super) fn inspect_contents<S: Storage>(
             chunks: Chunks::default(),
             kept_from: None,
             covered: Lsn(0),
+            unknown_epoch,
         };
     };
     let used: BTreeSet<u32> = list.chunks().collect();
@@ -304,6 +303,7 @@ pub(super) fn inspect_contents<S: Storage>(
         },
         kept_from: Some(list.kept_from),
         covered,
+        unknown_epoch,
     }
 }
 
