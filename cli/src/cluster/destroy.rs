@@ -3,8 +3,7 @@
 use super::deletions::{Deletions, shortened};
 use super::lost_owners::LostOwners;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::client::remote;
-use crate::node::local_seat;
+use crate::node::service_exit::ServiceExit;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
 use qctl_toolkit::common::output::{HEALTHY_STYLE, Report};
@@ -15,7 +14,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Timeout for stopping the cluster. It is long because each resource has its own stop timeout.
 const STOP_TIMEOUT: Duration = Duration::from_mins(30);
@@ -83,31 +82,28 @@ impl Args {
     }
 
     fn destroy(&self, context: &mut Context) -> Result<Destruction, Failure> {
-        let seat = local_seat::read_seat(&self.host).ok().flatten();
         context.output.progress("stopping the groups");
         let reason = "the cluster is being destroyed";
         self.host.change(&StopCluster {}, reason, STOP_TIMEOUT)?;
         context.output.progress("releasing the quorum disk");
+        let exit = ServiceExit::watch(&self.host);
         let done = self
             .host
             .ask(&DestroyCluster { yes: true }, DESTROY_TIMEOUT);
-        let done = done.map_err(|mut why| {
+        // The service also exits after a failure that took effect, such as a disk that it could not
+        // release. Wait for that, because the next command may be `cluster create`.
+        let failure = done.as_ref().err();
+        if failure.is_none_or(|why| why.outcome == Outcome::Done) {
+            exit.wait(&self.host);
+        }
+        done.map_err(|mut why| {
             if why.outcome == Outcome::None {
                 why.message += "; the cluster was stopped but not destroyed";
                 why.next += "\nto run the groups again: qctl cluster start";
                 why.outcome = Outcome::Done;
             }
             why
-        })?;
-        // Wait for the service to stop, because the next command may be `cluster create`.
-        let until = Instant::now() + QUERY_TIMEOUT;
-        while self.host.status().is_ok() && Instant::now() < until {
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        if let Some(seat) = seat.filter(|_| remote::destination().is_none()) {
-            local_seat::wait_for_ports(&seat);
-        }
-        Ok(done)
+        })
     }
 }
 

@@ -6,6 +6,7 @@ use crate::client::host::{Host, QUERY_TIMEOUT};
 use crate::node::admission::founding_failure;
 use crate::node::local_seat::disk_has_wwid;
 use crate::node::service;
+use crate::node::service_exit::ServiceExit;
 use crate::status::advice::shut_out_step;
 use crate::status::health;
 use crate::witness;
@@ -128,12 +129,10 @@ impl Args {
         let agreed =
             retry_during_discovery(context, || self.host.ask(&request, DISCOVERY_TIMEOUT))?.copies;
         request.ends = true;
+        let exit = ServiceExit::watch(&self.host);
         // If the service does not exit, the next step reports that.
         let _may_end_first = self.host.ask(&request, QUERY_TIMEOUT);
-        let until = Instant::now() + QUERY_TIMEOUT;
-        while service::is_running(&self.host) && Instant::now() < until {
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        exit.wait(&self.host);
         Ok(Some(agreed.into_keys().collect()))
     }
 

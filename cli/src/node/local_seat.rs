@@ -7,14 +7,13 @@
 //!              from the same cluster fixes that
 //! ```
 
-use super::listen::check_can_listen;
 use super::service;
+use super::service_exit::{EXIT_TIMEOUT, ServiceExit};
 use crate::client::host::{Host, QUERY_TIMEOUT};
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use quorum::service::node::{Seat, SetAside, Status, forget_if_left};
 use quorum::service::requests::{ForgetCluster, Reseat};
-use quorum_net::listen::is_missing;
 use scsi::disk::Options;
 use std::io;
 use std::time::{Duration, Instant};
@@ -22,9 +21,6 @@ use std::time::{Duration, Instant};
 /// How long a newly started service may take to contact the other nodes. After this time, an
 /// evicted node has learnt of its eviction, its lease has expired, and its groups have stopped.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// Time within which an exiting service closes its ports.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// This machine's membership state in its cluster.
 pub(crate) enum MembershipState {
@@ -70,9 +66,19 @@ pub(crate) fn membership_state(
             return Ok(MembershipState::Isolated(why));
         }
     }
+    let exit = ServiceExit::watch(host);
     let until = Instant::now() + CONTACT_TIMEOUT;
     loop {
-        let status = host.status()?;
+        let status = match host.status() {
+            Ok(status) => status,
+            // The service has left the cluster by itself, because another node destroyed it.
+            Err(_) if matches!(Seat::read(&places.state), Ok(None)) => {
+                context.output.progress("");
+                exit.wait(host);
+                return Ok(MembershipState::Removed(former));
+            }
+            Err(why) => return Err(why),
+        };
         let mut nodes = status.nodes.iter();
         let own = nodes.find(|node| node.name == status.seen_by);
         if matches!(status.role.as_str(), "member" | "owner") && own.is_some_and(|own| !own.leaving)
@@ -90,7 +96,7 @@ pub(crate) fn membership_state(
                 ..
             }) => {
                 context.output.progress("");
-                wait_for_exit(host, seat)?;
+                wait_for_exit(host, seat, &exit)?;
                 return Ok(MembershipState::Removed(former));
             }
             Err(why) if Instant::now() >= until => {
@@ -105,23 +111,13 @@ pub(crate) fn membership_state(
     }
 }
 
-/// Waits, with a timeout, until a service that is exiting has closed the ports of `seat`.
-pub(crate) fn wait_for_ports(seat: &Seat) {
-    // The service closes its Unix socket first, but keeps its network ports open until it exits. If
-    // another process holds one of the ports, the next attempt to open that port reports the error.
-    let until = Instant::now() + EXIT_TIMEOUT;
-    let present = seat.listen.iter().filter(|one| !is_missing(**one));
-    while check_can_listen(present.clone()).is_err() && Instant::now() < until {
-        std::thread::sleep(Duration::from_millis(10));
-    }
-}
-
 /// Waits for the service to exit after it has discarded its cluster membership.
-fn wait_for_exit(host: &Host, seat: &Seat) -> Result<(), Failure> {
+fn wait_for_exit(host: &Host, seat: &Seat, exit: &ServiceExit) -> Result<(), Failure> {
+    // Before it closes its socket, the service may have to wait for a group's storage.
     while service::is_running(host) {
         std::thread::sleep(Duration::from_millis(10));
     }
-    wait_for_ports(seat);
+    exit.wait(host);
     if let Ok(None) = Seat::read(&host.places().state) {
         return Ok(());
     }

@@ -8,6 +8,7 @@ pub(crate) mod local_seat;
 pub(crate) mod metrics;
 pub(crate) mod power;
 pub(crate) mod service;
+pub(crate) mod service_exit;
 pub(crate) mod show;
 pub(crate) mod shutdown;
 mod watchdog;

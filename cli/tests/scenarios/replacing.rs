@@ -151,7 +151,10 @@ fn a_witness_that_has_missed_the_destruction_is_told_to_leave() {
     world.kill_host("c");
     wait_for_text(&world, "a", "does not respond");
     // Releasing a disk that does not respond may count as a failure.
-    world.run_line("a", "cluster destroy --yes");
+    let destroyed = world.run_line("a", "cluster destroy --yes");
+    if destroyed.code != 0 {
+        destroyed.missed_its_goal("may still be registered");
+    }
     create_hosted(&world);
     let token = world.invite("a", &["--witness"]);
     let refused = join_witness(&world, "c", &token);
@@ -163,6 +166,17 @@ fn a_witness_that_has_missed_the_destruction_is_told_to_leave() {
         .refused(107, "would delete");
     world.run_line("c", "witness leave --yes").done();
     join_witness(&world, "c", &token).done();
+}
+
+#[test]
+fn a_destruction_that_cannot_release_a_disk_ends_only_after_the_service() {
+    let world = with_witness();
+    // The owner still holds the disk of the witness, because it has not noticed the loss yet.
+    world.kill_host("c");
+    let destroyed = world.run_line("a", "cluster destroy --yes");
+    assert!([0, 36].contains(&destroyed.code), "{}", destroyed.document);
+    world.run_line("a", "status").refused(2, "not in a cluster");
+    create_hosted(&world);
 }
 
 #[test]
