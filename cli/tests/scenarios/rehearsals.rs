@@ -49,12 +49,13 @@ fn until_check_objects(world: &World, cause: &str, cure: &str) {
 fn until_reported(world: &World, cause: &str) {
     for host in ["a", "b"] {
         let status = until(cause, || {
+            // The forecast can change just after the condition appears, so read the status last.
+            let plan = world.text(host, "plan node-fails a");
+            let plan = Vec::from_iter(plan.split_whitespace()).join(" ");
             let status = world.run_line(host, "status");
             let mut conditions = status.document["conditions"].as_array()?.iter();
             let is_it =
                 |one: &Value| one["kind"] == "takeover-fails" && one["details"]["cause"] == cause;
-            let plan = world.text(host, "plan node-fails a");
-            let plan = Vec::from_iter(plan.split_whitespace()).join(" ");
             (conditions.any(is_it) && plan.contains("would fail to take over")).then_some(status)
         });
         assert_eq!(status.code, 36);
