@@ -58,21 +58,27 @@ pub(crate) fn membership_state(
         id: seat.cluster.clone(),
         aside: SetAside::record_existing(&places).map_err(|why| unreadable_seat_error(&why))?,
     };
+    let mut exit = ServiceExit::watch(host);
+    // The service leaves by itself if another node destroys the cluster.
+    let has_just_left = || matches!(Seat::read(&places.state), Ok(None));
     if !service::is_running(host) {
+        if has_just_left() {
+            exit.wait(host);
+            return Ok(MembershipState::Removed(former));
+        }
         if forget_if_left(&places, seat).map_err(|why| unreadable_seat_error(&why))? {
             return Ok(MembershipState::Removed(former));
         }
         if let Err(why) = service::ensure_service_running(host) {
             return Ok(MembershipState::Isolated(why));
         }
+        exit = ServiceExit::watch(host);
     }
-    let exit = ServiceExit::watch(host);
     let until = Instant::now() + CONTACT_TIMEOUT;
     loop {
         let status = match host.status() {
             Ok(status) => status,
-            // The service has left the cluster by itself, because another node destroyed it.
-            Err(_) if matches!(Seat::read(&places.state), Ok(None)) => {
+            Err(_) if has_just_left() => {
                 context.output.progress("");
                 exit.wait(host);
                 return Ok(MembershipState::Removed(former));
