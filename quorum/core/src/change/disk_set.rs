@@ -56,6 +56,29 @@ impl Validator<'_> {
         Ok(edit.into_effects())
     }
 
+    /// Records the hosted disk of `node` as lost if `fingerprint` is a new key, because each key has
+    /// its own disk. A new owner needs seconds to notice, and the cluster would look redundant.
+    pub(super) fn mark_former_disk_lost(&self, edit: &mut Edit<'_>, node: &str, fingerprint: &str) {
+        let views = self.views();
+        let (Some(set), Some(node)) = (&views.cluster.disks, views.nodes.get(node)) else {
+            return;
+        };
+        let Some(former) = node
+            .fingerprint
+            .as_deref()
+            .filter(|&key| key != fingerprint)
+        else {
+            return;
+        };
+        let mut marked = set.clone();
+        for disk in set.all() {
+            if disk.host_fingerprint() == Some(former) && set.responds(&disk.wwid) {
+                marked.silent.push(disk.wwid.clone());
+            }
+        }
+        marked.write(edit);
+    }
+
     /// Converts the single quorum disk into a set of one.
     fn convert_to_disk_set(&self, single: &DiskPlace, edit: &mut Edit<'_>) -> Validated<DiskSet> {
         let cluster = &self.views().cluster;

@@ -66,6 +66,7 @@ impl Validator<'_> {
         edit.set(key(&["nodes", node, "number"]), i64::from(number.0));
         let level = Level::new(self.views().cluster.level);
         self.write_fingerprint(edit, level, node, fingerprint)?;
+        self.mark_former_disk_lost(edit, node, fingerprint);
         self.set_parsed(edit, &["nodes", node, "addresses"], &addresses.join(","))
     }
 
