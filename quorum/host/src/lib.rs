@@ -1,0 +1,1 @@
+//! The Linux host, as both the toolkit and the cluster use it.
