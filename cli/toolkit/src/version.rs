@@ -13,7 +13,7 @@ pub const COMMIT: Option<&str> = option_env!("QCTL_COMMIT");
 
 /// The newest level of the cluster's protocol in this release. A test in `qctl` compares it with
 /// that of `quorum-core`, which the toolkit does not link.
-pub const PROTOCOL_LEVEL: u32 = 6;
+pub const PROTOCOL_LEVEL: u32 = 7;
 
 /// `qctl version`.
 #[derive(clap::Args, Debug)]

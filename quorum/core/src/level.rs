@@ -14,6 +14,7 @@
 //! * Level 5 (since 0.1.5): nodes send each fact of their reports in a field of its own.
 //! * Level 6 (since 0.1.6): a hold is a duration; nodes record why they were lost;
 //!   the timing profile of a running cluster can change.
+//! * Level 7 (since 0.2.0): the rules and consents that make the defaults safe.
 //!
 //! Invariants:
 //! * the cluster's level never decreases;
@@ -52,8 +53,10 @@ impl Level {
     pub const FIVE: Self = Self(5);
     /// The level of version 0.1.6.
     pub const SIX: Self = Self(6);
+    /// The level of version 0.2.0.
+    pub const SEVEN: Self = Self(7);
     /// The level of this program, at which a new cluster starts.
-    pub const NEWEST: Self = Self::SIX;
+    pub const NEWEST: Self = Self::SEVEN;
 
     /// The level with this number. Zero counts as level 1.
     #[must_use]
