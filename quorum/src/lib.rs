@@ -40,7 +40,7 @@ pub mod block {
     /// mounted. Also finds what keeps the device busy.
     pub mod in_use {
         pub use quorum_arbiter::block::in_use::{
-            Mounted, describe_claimant, describe_device_users, is_claimed, mounted_in, processes,
+            describe_claimant, describe_device_users, is_claimed, processes,
         };
         crate::compat::aliases!(block::in_use);
     }

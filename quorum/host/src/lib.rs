@@ -1,1 +1,12 @@
-//! The Linux host, as both the toolkit and the cluster use it.
+//! The Linux host, as both the toolkit and the cluster use it: its block devices and its mounts.
+//!
+//! Nothing here knows who owns a disk. The callers decide when a host may mount or must stop.
+
+pub mod conflict;
+pub mod content;
+pub mod in_use;
+pub mod mount_calls;
+pub mod mounts;
+pub mod pinned;
+pub mod shutdown;
+pub mod stack;

@@ -11,7 +11,7 @@ use crate::disk::condition::{Admission, Condition};
 use crate::disk::guard;
 use crate::disk::plan::Plan;
 use crate::disk::session::Session;
-use quorum_arbiter::block::in_use::describe_claimant;
+use quorum_host::in_use::describe_claimant;
 use quorum_protocol::arbitration::Mode;
 use scsi::disk::Disk;
 use scsi::linux::{Roots, claimable_nodes};

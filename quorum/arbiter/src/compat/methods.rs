@@ -2,7 +2,6 @@
 
 use super::forward::forward;
 use crate::arbiter::{Arbiter, Notices, QuorumLog, Settings, StartError};
-use crate::block::mounts::{Mount, Table};
 #[cfg(feature = "cluster")]
 use crate::host::node_files::Places;
 use crate::lun::Lun;
@@ -24,10 +23,6 @@ forward! {
     }
     impl Notices {
         fn leave_out_rounds(&self) = skip_round_events;
-    }
-    impl Table {
-        fn with_all_on(&self, is_meant: impl Fn(&Mount) -> bool) -> Vec<&Mount>
-            = select_with_submounts;
     }
     impl Lun {
         fn accompany(&self, with: Companion) = attach_companion;

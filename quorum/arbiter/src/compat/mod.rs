@@ -10,14 +10,6 @@ macro_rules! aliases {
         #[doc(hidden)]
         pub use ArbiterEvent as Happening;
     };
-    (block::content) => {
-        #[doc(hidden)]
-        pub use describe_content as found;
-    };
-    (block::in_use) => {
-        #[doc(hidden)]
-        pub use {describe_claimant as claimed, describe_device_users as keepers};
-    };
     (block::partitions) => {
         #[doc(hidden)]
         pub use {data_partition_device as rest_of, find_log_range as log_of};

@@ -10,12 +10,10 @@
 //! | `netlink` | the kernel's broadcast events |
 //! | [`places`] | the state and runtime directories |
 //! | `node_files` | a node's directories, and the name of its quorum disk |
-//! | `mountinfo` | unescaping of mount points |
 //! | [`watchdog`] | a reset of the machine as the last resort |
 
 mod boot;
 pub(crate) mod clock;
-pub(crate) mod mountinfo;
 pub mod netlink;
 #[cfg(feature = "cluster")]
 pub mod node_files;

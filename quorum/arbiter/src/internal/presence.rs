@@ -5,7 +5,7 @@
 
 use super::files::DEFAULT_MODE;
 use super::hand_over::{Successor, take_request};
-use super::pinned::split;
+use quorum_host::pinned::split;
 use scsi::internal::files::{Readers, create_for};
 use scsi::internal::lock_file::has_writers;
 use serde::{Deserialize, Serialize};

@@ -4,13 +4,11 @@
 //! host with both cgroup versions. The version 1 freezer is unsuitable, because SIGKILL does not
 //! terminate a process that it has frozen.
 
-use crate::host::mountinfo::unescape_octal;
 use nix::unistd::Pid;
+use quorum_host::mounts::Table;
 use scsi::internal::files::create_dirs;
-use std::ffi::OsString;
 use std::fs::{File, OpenOptions, create_dir, read_dir, read_to_string, remove_dir};
 use std::io;
-use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
 /// A control group below the mount point of cgroup2.
@@ -23,8 +21,7 @@ impl Cgroup {
     /// Returns this host's cgroup2 root, if one is mounted.
     #[must_use]
     pub fn root() -> Option<Self> {
-        let mounts = read_to_string("/proc/self/mountinfo").ok()?;
-        let directory = mounts.lines().find_map(mount_point)?;
+        let directory = mount_point(&Table::own().ok()?)?;
         Some(Self { directory })
     }
 
@@ -162,18 +159,16 @@ impl Cgroup {
     }
 }
 
-/// Returns the mount point in a `mountinfo` line, if the line mounts the cgroup2 root.
-fn mount_point(line: &str) -> Option<PathBuf> {
-    let (mount, file_system) = line.split_once(" - ")?;
-    let mut fields = mount.split(' ').skip(3);
-    let (root, point) = (fields.next()?, fields.next()?);
-    let is_whole = file_system.starts_with("cgroup2 ") && root == "/";
-    is_whole.then(|| PathBuf::from(OsString::from_vec(unescape_octal(point))))
+/// Returns where the cgroup2 root is mounted.
+fn mount_point(table: &Table) -> Option<PathBuf> {
+    let mut mounts = table.iter();
+    let whole = mounts.find(|one| one.driver == "cgroup2" && one.root == Path::new("/"))?;
+    Some(whole.at.clone())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::mount_point;
+    use super::{Table, mount_point};
     use std::path::PathBuf;
 
     #[test]
@@ -184,7 +179,7 @@ mod tests {
             r"41 32 0:39 /below /a rw - cgroup2 cgroup2 rw",
             r"42 32 0:39 / /sys/fs/c\040group rw,relatime shared:9 - cgroup2 cgroup2 rw",
         ];
-        let found: Vec<PathBuf> = lines.into_iter().filter_map(mount_point).collect();
-        assert_eq!(found, [PathBuf::from("/sys/fs/c group")]);
+        let found = mount_point(&Table::parse(lines.join("\n")));
+        assert_eq!(found, Some(PathBuf::from("/sys/fs/c group")));
     }
 }

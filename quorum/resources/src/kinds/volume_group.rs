@@ -10,12 +10,13 @@ pub(super) use declaration::DECLARATION;
 
 use super::data_disks::mappings::{mappings_of, remove_all, volumes_with_uuid};
 use super::data_disks::scan::Devices;
-use super::data_disks::stack::Block;
+use super::data_disks::stack::block_of;
 use super::data_disks::store::holdings_at;
 use super::data_disks::{Phase, run};
 use super::note::{Note, Stage};
 use super::{Kind, Outcome, Place, Trouble};
 use quorum_core::resource::internal::{Disk, Source, VOLUME_GROUP};
+use quorum_host::stack::Block;
 
 /// Separates the columns of a report. No name and no warning of LVM contains it.
 const SEPARATOR: &str = "|";
@@ -159,7 +160,7 @@ fn held_devices(place: &Place) -> Vec<String> {
 
 fn devices_on<'a>(disks: impl Iterator<Item = &'a Disk>) -> Vec<String> {
     let blocks = disks.filter_map(|disk| match disk.is_in_sysfs {
-        true => Block::of(disk),
+        true => block_of(disk),
         false => Block::named(&disk.name),
     });
     blocks

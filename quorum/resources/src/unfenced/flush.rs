@@ -6,7 +6,7 @@
 use super::mounts::{Medium, Volume};
 use super::record::Record;
 use super::remount::flush_nfs;
-use quorum_arbiter::block::mounts::Table;
+use quorum_host::mounts::Table;
 use rustix::io::Errno;
 use std::ffi::OsStr;
 use std::io;

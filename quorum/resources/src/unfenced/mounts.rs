@@ -3,7 +3,7 @@
 use super::record::Locations;
 use super::servers::{Destination, endpoint, option};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use quorum_arbiter::block::mounts::{Mount, Table};
+use quorum_host::mounts::{Mount, Table};
 use serde::{Deserialize, Serialize};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
@@ -125,7 +125,10 @@ impl MountChanges {
 /// Returns the volumes that contain the group's paths, or are mounted below them.
 pub(super) fn volumes_of(locations: &Locations) -> io::Result<Vec<Volume>> {
     let table = Table::own()?;
-    let statistics = fs::read_to_string("/proc/self/mountstats").unwrap_or_default();
+    let statistics = match fs::read("/proc/self/mountstats") {
+        Err(why) if why.kind() == io::ErrorKind::NotFound => String::new(),
+        read => String::from_utf8_lossy(&read?).into_owned(),
+    };
     let mut volumes = Vec::new();
     for given in locations.mount_points.iter().chain(&locations.paths) {
         let path = follow_links(&table, given, SYMLINKS_MAX);

@@ -5,8 +5,8 @@
 use super::gate::Gate;
 use super::mounts::{self, Volume};
 use super::servers::{self, Destination};
-use quorum_arbiter::block::mounts::Table;
 use quorum_core::ids::Position;
+use quorum_host::mounts::Table;
 use scsi::internal::files::{create_dirs, write_public};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

@@ -4,15 +4,14 @@ use super::flush::Flush;
 use super::mounts::{Medium, Volume};
 use super::record::Record;
 use super::sockets;
-use quorum_arbiter::block::mounts::Table;
-use quorum_arbiter::block::shutdown::shut_down;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::fencing::FLUSH_TIME;
 use quorum_core::ids::Position;
-use std::fs::{self, File};
+use quorum_host::mounts::Table;
+use quorum_host::shutdown::shut_down;
+use std::fs;
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -54,12 +53,12 @@ fn silence_disks(run_dir: &Path, record: &Record, deadline: Instant) -> io::Resu
         // The caller comes back only if the lease has not been renewed meanwhile.
         return Ok(false);
     }
-    let mut still_writable = Vec::new();
+    let (mut still_writable, table) = (Vec::new(), Table::own()?);
     for disk in &disks {
         if disk.medium == Medium::GroupDisk {
             record.mark_writes_lost(run_dir)?;
         }
-        if disk.medium != Medium::GroupDisk || !try_shut_down(disk) {
+        if disk.medium != Medium::GroupDisk || !try_shut_down(disk, &table) {
             still_writable.push(disk.clone());
         }
     }
@@ -72,11 +71,12 @@ fn silence_disks(run_dir: &Path, record: &Record, deadline: Instant) -> io::Resu
 }
 
 /// Returns whether the file system is now shut down.
-fn try_shut_down(volume: &Volume) -> bool {
-    // After an unmount, the path leads to a file system of the host.
-    let is_same = |root: &File| root.metadata().is_ok_and(|one| one.dev() == volume.number);
-    match File::open(&volume.path) {
-        Ok(root) => is_same(&root) && shut_down(&root).is_ok(),
+fn try_shut_down(volume: &Volume, table: &Table) -> bool {
+    let Some(mount) = volume.visible_mount(table) else {
+        return false;
+    };
+    match mount.open_root() {
+        Ok(root) => shut_down(&root).is_ok(),
         // XFS refuses to open anything after a shutdown.
         Err(why) => why.raw_os_error() == Some(libc::EIO),
     }

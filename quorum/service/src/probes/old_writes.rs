@@ -23,8 +23,8 @@ enum Finding {
     Writer(Option<String>),
     /// A group that still has a file system on the disk.
     Group(String),
-    /// The result of turning the queueing off or on.
-    Queueing(Result<(), String>),
+    /// The result of listing the mounts, and of turning the queueing off or on.
+    Outcome(Result<(), String>),
     /// The round has ended.
     Done,
 }
@@ -83,7 +83,7 @@ impl OldWrites {
                     ));
                 }
             }
-            Finding::Queueing(result) => {
+            Finding::Outcome(result) => {
                 let before = std::mem::replace(&mut self.last_error, result.err());
                 if let Some(why) = self
                     .last_error
@@ -105,15 +105,18 @@ fn run_round(lost: Option<Disk>, store: &Store, findings: &ResultSender<Finding>
     let writer = stack.find_writer();
     let mounts = match writer {
         Some(_) => GroupMount::all_on(&Vec::from_iter(stack.nodes())),
-        None => Vec::new(),
+        None => Ok(Vec::new()),
     };
-    for mount in &mounts {
+    for mount in mounts.iter().flatten() {
         report(Finding::Group(mount.group.clone()));
     }
     report(Finding::Writer(writer.as_ref().map(Writer::to_string)));
     let unqueued = lost.filter(|_| writer.is_some());
     let result = fail_queued_writes(store, unqueued.as_slice());
-    report(Finding::Queueing(result.map_err(|why| why.to_string())));
-    mounts.iter().for_each(GroupMount::shut_down);
+    let listed = mounts.as_ref().map(drop).map_err(ToString::to_string);
+    report(Finding::Outcome(
+        listed.and(result.map_err(|why| why.to_string())),
+    ));
+    mounts.iter().flatten().for_each(GroupMount::shut_down);
     report(Finding::Done);
 }

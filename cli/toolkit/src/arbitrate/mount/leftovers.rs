@@ -18,10 +18,10 @@ use crate::arbitrate::command_record::CommandRecord;
 use crate::arbitrate::site::{Site, read_record};
 use quorum_arbiter::arbiter::internal::lock_nexuses;
 use quorum_arbiter::arbiter::{LockError, now};
-use quorum_arbiter::block::in_use::pids;
-use quorum_arbiter::block::mounts::{Table, other_namespaces};
 use quorum_arbiter::internal::setup::{OPEN_TIMEOUT, within};
 use quorum_arbiter::keeper::Family;
+use quorum_host::in_use::pids;
+use quorum_host::mounts::{Table, other_namespaces};
 use scsi::internal::lock_file::{self, Sharing};
 use std::fs::{self, File};
 use std::io;
@@ -145,8 +145,13 @@ fn is_out_of_reach(record: &Record) -> io::Result<bool> {
     let is_covered = own
         .iter()
         .any(|mount| record.matches(mount) && own.at(&record.at) != Some(mount));
-    let mut others = other_namespaces(&pids()).into_iter().map(Table::of);
-    Ok(is_covered || others.any(|table| table.iter().any(|mount| record.matches(mount))))
+    let others = other_namespaces(&pids()).into_iter().map(Table::of);
+    let others = others.collect::<io::Result<Vec<Table>>>()?;
+    Ok(is_covered
+        || others
+            .iter()
+            .flat_map(Table::iter)
+            .any(|it| record.matches(it)))
 }
 
 /// Repeats `attempt` until it succeeds, or until the old command should have exited.

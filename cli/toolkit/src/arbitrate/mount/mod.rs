@@ -25,12 +25,12 @@ use super::site::Site;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount};
 use nix::sys::statvfs::{FsFlags, fstatvfs};
-use quorum_arbiter::block::in_use;
-use quorum_arbiter::block::mounts::Table;
-use quorum_arbiter::block::shutdown;
-use quorum_arbiter::internal::conflict;
-use quorum_arbiter::internal::mount_calls::UnattachedMount;
-use quorum_arbiter::internal::pinned::{Pinned, unmount_at};
+use quorum_host::conflict;
+use quorum_host::in_use;
+use quorum_host::mount_calls::UnattachedMount;
+use quorum_host::mounts::Table;
+use quorum_host::pinned::{Pinned, unmount_at};
+use quorum_host::shutdown;
 use record::{Position, RecordFile};
 use scsi::disk::Disk;
 use scsi::disk::internal::foreign_paths;
@@ -275,8 +275,7 @@ impl Mount {
     /// # Errors
     /// Fails if another mount covers it, because an unmount would remove that one instead.
     fn is_still_mounted(&self) -> io::Result<bool> {
-        // An unrelated mount whose path is not UTF-8 must not prevent the unmount.
-        let table = Table::parse(&String::from_utf8_lossy(&fs::read("/proc/self/mountinfo")?));
+        let table = Table::own()?;
         let position = self
             .record()
             .as_ref()

@@ -6,10 +6,10 @@
 
 use crate::arbitrate::site::Site;
 use nix::sys::statvfs::{FsFlags, fstatvfs};
-use quorum_arbiter::block::mounts::{self, Table};
 use quorum_arbiter::host::boot_id;
-use quorum_arbiter::internal::mount_calls::{mount_id, unique_mount_id};
-use quorum_arbiter::internal::pinned::Pinned;
+use quorum_host::mount_calls::{mount_id, unique_mount_id};
+use quorum_host::mounts::{self, Table};
+use quorum_host::pinned::Pinned;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -190,7 +190,7 @@ mod tests {
             ),
             (["30 1 0:50 / /srv rw - tmpfs none rw", ""], Position::Gone),
         ] {
-            let table = Table::parse(&lines.join("\n"));
+            let table = Table::parse(lines.join("\n"));
             let found = recorded.position(&table, Path::new("/dev/none"));
             assert_eq!(found, expected, "{lines:?}");
         }

@@ -1,7 +1,7 @@
 //! Checks what else on this host may write to a disk.
 
 use super::{OPEN_TIMEOUT, SetupError, within};
-use crate::block::in_use;
+use quorum_host::in_use;
 use scsi::disk::Disk;
 use scsi::linux::{Roots, claimable_nodes};
 use std::path::{Path, PathBuf};

@@ -4,8 +4,8 @@
 //! buffered, direct or queued in multipath. The kernel's counters show writes without a claim.
 
 use super::{OPEN_TIMEOUT, within};
-use crate::block::in_use;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+use quorum_host::in_use;
 use scsi::disk::internal::disk_of_partition;
 use scsi::linux::{Roots, claimable_nodes};
 use std::collections::BTreeSet;

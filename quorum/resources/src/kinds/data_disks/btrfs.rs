@@ -1,9 +1,9 @@
 //! Finds the devices of a btrfs, which can have several.
 
 use super::scan::devices_with_uuid;
-use super::stack::{Block, entries};
 use super::{Phase, run};
 use crate::kinds::{Outcome, Trouble};
+use quorum_host::stack::{Block, entries};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;

@@ -1,9 +1,9 @@
 //! Describes how this host's kernel sees a disk, and compares that with the view of the group's
 //! node. Nothing tells a host that another one has grown or partitioned a disk.
 
-use super::stack::Block;
 use crate::kinds::{Outcome, Trouble};
 use quorum_core::resource::internal::Traits;
+use quorum_host::stack::Block;
 use std::collections::BTreeMap;
 
 /// Returns the traits of `disk`, with the partitions on which `device` is stored.

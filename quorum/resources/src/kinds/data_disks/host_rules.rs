@@ -1,8 +1,8 @@
 //! Checks that a host leaves a group's volumes alone. This reads its settings, and never a data disk.
 
 use super::md::arrays;
-use super::stack::entries;
 use quorum_core::resource::internal::Source;
+use quorum_host::stack::entries;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::Read;

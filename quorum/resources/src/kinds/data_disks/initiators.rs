@@ -1,6 +1,6 @@
 //! Finds the names under which this host's kernel reaches disks.
 
-use super::stack::{Block, entries};
+use quorum_host::stack::{Block, entries};
 use std::collections::BTreeSet;
 
 /// Returns the iSCSI initiator names and NVMe host IDs of the paths to the disks whose WWID is

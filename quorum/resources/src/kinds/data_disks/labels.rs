@@ -1,9 +1,10 @@
 //! Tells the members of a volume from their copies, such as an array's snapshots, by their labels.
 
 use super::scan::Devices;
-use super::stack::Block;
+use super::stack::block_of;
 use super::{Members, names, run};
 use quorum_core::resource::internal::{Disk, Source};
+use quorum_host::stack::Block;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Adds the copies of the found disks to the resolution, and the recorded disks that have left.
@@ -18,7 +19,7 @@ pub(super) fn compare(members: &mut Members, source: &Source, recorded: &[Disk])
     let on_recorded = BTreeSet::from_iter(
         recorded
             .iter()
-            .filter_map(Block::of)
+            .filter_map(block_of)
             .flat_map(|disk| disk.and_above()),
     );
     let mut devices = Devices::list().readable;

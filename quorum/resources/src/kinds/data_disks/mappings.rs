@@ -1,11 +1,11 @@
 //! Removes what a group has set up in the kernel. Unlike the tools that activate volumes, this
 //! reads no metadata, so it works without any path. It never removes a device that is open.
 
-use super::stack::Block;
 use super::{md, run, zfs};
 use crate::kinds::{Outcome, Trouble};
 use quorum_arbiter::internal::advice::unmount_caution;
 use quorum_core::resource::internal::Source;
+use quorum_host::stack::Block;
 
 /// Removes the mappings of `sources`, from the top down.
 ///

@@ -2,8 +2,8 @@
 
 use super::Phase;
 use super::scan::devices_with_uuid;
-use super::stack::Block;
 use crate::kinds::Trouble;
+use quorum_host::stack::Block;
 use std::fs::read_to_string;
 
 /// Returns the device and the UUID of each array that an agent's parameters select.

@@ -1,17 +1,18 @@
 //! Resolves a source to its disks. This only reads, which another node's reservation allows.
 
 use super::scan::is_readable;
-use super::stack::Block;
 use super::{GroupFence, btrfs, geometry, is_unused, labels, luks, md, name_warning, zfs};
 use crate::kinds::vm::Machine;
 use crate::kinds::{Place, Trouble, volume_group};
-use quorum_arbiter::block::mounts::Table;
 use quorum_core::resource::internal::{
     Disk, Mismatch, Record, Resolution, Source, Traits, records_of,
 };
 use quorum_core::views::Views;
+use quorum_host::mounts::Table;
+use quorum_host::stack::Block;
 use scsi::disk::{Usage, UsageKind};
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::path::Path;
 
 /// Whether the kernel already knows the members of a source.
@@ -163,12 +164,12 @@ pub(in crate::kinds) fn find(
 }
 
 /// Returns the types of the file systems that are mounted from a device.
-fn mounted_types(name: &str) -> BTreeSet<String> {
-    let table = Table::own().unwrap_or_default();
+fn mounted_types(name: &str) -> io::Result<BTreeSet<String>> {
+    let table = Table::own()?;
     let mounts = table
         .iter()
         .filter(|one| one.is_of(Path::new(name)) == Some(true));
-    mounts.map(|one| one.driver.clone()).collect()
+    Ok(mounts.map(|one| one.driver.clone()).collect())
 }
 
 impl Members {
@@ -228,7 +229,10 @@ impl Members {
             if let Some(wwid) = self.add(disk, !block.is_volume() && !source.is_activated()) {
                 let traits = self.traits.entry(wwid.clone()).or_default();
                 traits.merge(&geometry::traits_of(&below, &block));
-                traits.file_systems.extend(mounted_types(name));
+                match mounted_types(name) {
+                    Ok(types) => traits.file_systems.extend(types),
+                    Err(why) => self.error = Some(why.to_string()),
+                }
                 self.resolution
                     .stacked
                     .extend(block.is_volume().then(|| wwid.clone()));

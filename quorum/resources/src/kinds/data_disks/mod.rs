@@ -2,7 +2,7 @@
 //!
 //! | file | purpose |
 //! |---|---|
-//! | `stack` | the kernel's stack of block devices |
+//! | `stack` | a disk in the kernel's stack of block devices |
 //! | `members` | the disks below a device, volume group, array or pool |
 //! | `btrfs`, `luks`, `md`, `zfs` | what is particular to each |
 //! | `names`, `labels` | names that can mean another disk, and copies of a disk |

@@ -1,9 +1,10 @@
 //! Asks the kernel which disks have a path, and controls what happens to writes without one.
 
-use super::stack::Block;
+use super::stack::block_of;
 use super::{Store, run};
 use crate::kinds::{Outcome, Trouble};
 use quorum_core::resource::internal::Disk;
+use quorum_host::stack::Block;
 use scsi::disk::internal::{PathState, kernel_states};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
@@ -41,7 +42,7 @@ impl PathTable {
 /// changes when the kernel creates the device again.
 #[must_use]
 pub fn connected_paths(disk: &Disk) -> BTreeMap<String, (Vec<PathState>, u64)> {
-    let paths = match disk.is_in_sysfs.then(|| Block::of(disk)).flatten() {
+    let paths = match disk.is_in_sysfs.then(|| block_of(disk)).flatten() {
         Some(map) if map.is_multipath() => map.slaves(),
         single => Vec::from_iter(single),
     };
@@ -100,7 +101,7 @@ pub fn fail_queued_writes(store: &Store, disks: &[Disk]) -> Outcome {
     // A map whose paths have all been removed has no WWID.
     let maps = disks
         .iter()
-        .filter_map(|disk| Block::of(disk).or_else(|| Block::named(&disk.name)));
+        .filter_map(|disk| block_of(disk).or_else(|| Block::named(&disk.name)));
     let maps = maps
         .filter(Block::is_multipath)
         .map(|map| map.read("dm/name"));

@@ -2,7 +2,7 @@
 
 use super::members::recorded_disks;
 use super::multipath::is_cut_off;
-use super::stack::Block;
+use super::stack::block_of;
 use super::{Phase, Store, failed_maps, foreign_use, geometry, labels, members};
 use crate::kinds::filesystem::rehearsal::require_driver;
 use crate::kinds::rehearsal::{Finding, Rehearsal, require_tool};
@@ -43,7 +43,7 @@ fn check_tools(of: &Rehearsal<'_>, source: &Source) -> Outcome {
 
 fn check_kernel(of: &Rehearsal<'_>, source: &Source) -> Outcome {
     for record in records_of(of.views, &of.group.name).filter(|one| one.sources.contains(source)) {
-        if let Some((disk, traits)) = Block::of(&record.disk).zip(record.traits.as_ref()) {
+        if let Some((disk, traits)) = block_of(&record.disk).zip(record.traits.as_ref()) {
             geometry::compare(&disk, traits)?;
             traits
                 .file_systems
@@ -99,7 +99,7 @@ fn check_members(of: &Rehearsal<'_>, source: &Source, recorded: &[Disk]) -> Resu
 fn first_cut_off(disks: &[Disk]) -> Option<&Disk> {
     let mut present = disks
         .iter()
-        .filter_map(|disk| Some((disk, Block::of(disk)?)))
+        .filter_map(|disk| Some((disk, block_of(disk)?)))
         .peekable();
     present.peek()?;
     let failed = failed_maps().unwrap_or_default();

@@ -3,9 +3,10 @@
 
 use super::multipath::{failed_maps, is_cut_off};
 use super::run;
-use super::stack::Block;
+use super::stack::block_of;
 use crate::kinds::Trouble;
 use quorum_core::resource::internal::Disk;
+use quorum_host::stack::Block;
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -41,7 +42,7 @@ impl Devices {
 
 /// Returns whether this host has the disk, and a read from it would not block.
 pub(super) fn is_readable(disk: &Disk) -> bool {
-    Block::of(disk).is_some_and(|one| !is_cut_off(&one, &failed_maps().unwrap_or_default()))
+    block_of(disk).is_some_and(|one| !is_cut_off(&one, &failed_maps().unwrap_or_default()))
 }
 
 /// Reads the signatures themselves, because a cache misses what another node has written.

@@ -1,10 +1,10 @@
 //! Stores each group's holdings until the next boot, for a restarted service and for workers.
 
-use super::stack::entries;
 use crate::kinds::{Outcome, Place, Trouble};
 use quorum_arbiter::host::confined_runtime_dir;
 use quorum_core::resource::Unit;
 use quorum_core::resource::internal::Holdings;
+use quorum_host::stack::entries;
 use scsi::internal::files::{create_dirs, write_public};
 use std::collections::BTreeSet;
 use std::fs::{read, remove_file, rename};

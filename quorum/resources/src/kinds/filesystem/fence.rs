@@ -25,7 +25,7 @@ mod tests;
 use super::super::{Outcome, Trouble};
 use super::key::{Assignment, Relation};
 use super::opened::{OpenDisk, cannot_fence_error, describe_answer};
-use crate::kinds::data_disks::stack::Block;
+use quorum_host::stack::Block;
 use scsi::disk::internal::foreign_paths;
 use scsi::disk::internal::has_name;
 use scsi::disk::{Path, UsageKind};

@@ -3,10 +3,9 @@
 use super::super::note::{self, Stage};
 use super::NOTES_DIRECTORY;
 use super::mount::resolve_mount_point;
-use quorum_arbiter::block::mounts::{Mount, Table};
-use quorum_arbiter::block::shutdown::shut_down;
-use std::fs::File;
-use std::os::unix::fs::MetadataExt;
+use quorum_host::mounts::{Mount, Table};
+use quorum_host::shutdown::shut_down;
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// A mount that a group has made.
@@ -20,9 +19,11 @@ pub struct GroupMount {
 impl GroupMount {
     /// Returns the groups' mounts of these devices. The notes that name them outlast the service,
     /// and never name a stranger's mount.
-    #[must_use]
-    pub fn all_on(devices: &[PathBuf]) -> Vec<Self> {
-        let table = Table::own().unwrap_or_default();
+    ///
+    /// # Errors
+    /// Fails if the mount table cannot be read.
+    pub fn all_on(devices: &[PathBuf]) -> io::Result<Vec<Self>> {
+        let table = Table::own()?;
         let mut notes = note::read_all_notes(NOTES_DIRECTORY);
         notes.retain(|noted| noted.stage != Stage::Inspecting);
         let mounts = notes.iter().filter_map(|noted| {
@@ -33,17 +34,12 @@ impl GroupMount {
             let is_on_them = devices.iter().any(|one| mount.is_of(one) == Some(true));
             is_on_them.then_some(Self { group, mount })
         });
-        mounts.collect()
+        Ok(mounts.collect())
     }
 
     /// Discards the cached writes, and fails all further ones. Blocks while multipath queues.
     pub fn shut_down(&self) {
-        // After an unmount, the path leads to a file system of the host.
-        if let Ok(root) = File::open(&self.mount.at)
-            && root
-                .metadata()
-                .is_ok_and(|it| it.dev() == self.mount.file_system)
-        {
+        if let Ok(root) = self.mount.open_root() {
             // Otherwise the unmount sends the writes, and the disk refuses them.
             let _best_effort = shut_down(&root);
         }

@@ -5,7 +5,7 @@ use super::super::Place;
 use super::super::note::{self, NoteContents, Stage, group_prefix, owner};
 use super::NOTES_DIRECTORY;
 use super::mount::resolve_mount_point;
-use quorum_arbiter::block::mounts::{Mount, Table};
+use quorum_host::mounts::{Mount, Table};
 use std::path::{Path, PathBuf};
 
 /// Formats the detail field of a mount's state file (its note): the mount ID and the fenced disk.

@@ -6,12 +6,12 @@ use super::super::{Outcome, Place, Trouble};
 use super::driver::Driver;
 use super::settings::Settings;
 use crate::kinds::data_disks::btrfs;
-use crate::kinds::data_disks::stack::Block;
 use nix::errno::Errno;
-use quorum_arbiter::block::in_use;
-use quorum_arbiter::block::mounts::{Mount, Table};
-use quorum_arbiter::internal::conflict;
-use quorum_arbiter::internal::pinned::Pinned;
+use quorum_host::conflict;
+use quorum_host::in_use;
+use quorum_host::mounts::{Mount, Table};
+use quorum_host::pinned::Pinned;
+use quorum_host::stack::Block;
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::fs::OpenOptionsExt;
@@ -35,7 +35,7 @@ pub(super) enum State {
 
 /// Reads this process's mount table.
 pub(super) fn read_mount_table() -> Result<Table, Trouble> {
-    Table::own().map_err(|error| Trouble(format!("/proc/self/mountinfo: {error}")))
+    Table::own().map_err(|error| Trouble(error.to_string()))
 }
 
 /// Returns what is visible at the mount point.

@@ -2,11 +2,12 @@
 
 use super::mount::{self, State};
 use super::{FileSystem, Settings, TYPE, lock_device};
-use crate::kinds::data_disks::stack::Block;
+use crate::kinds::data_disks::stack::block_of;
 use crate::kinds::data_disks::store::holdings_at;
 use crate::kinds::{Kind, Outcome, Place, Trouble};
 use quorum_arbiter::internal::advice::unmount_caution;
 use quorum_core::resource::internal::Source;
+use quorum_host::stack::Block;
 use std::collections::BTreeSet;
 
 /// Checks that nothing on this host is in the way of a file system. Other types always pass.
@@ -38,7 +39,7 @@ impl FileSystem {
             .disks
             .values()
             .filter(|one| one.sources.contains(&source));
-        let own = BTreeSet::from_iter(own.filter_map(|one| Block::of(&one.disk)));
+        let own = BTreeSet::from_iter(own.filter_map(|one| block_of(&one.disk)));
         if own.is_empty() || Block::named(&name).is_some_and(|one| !one.disks().is_disjoint(&own)) {
             return Ok(());
         }

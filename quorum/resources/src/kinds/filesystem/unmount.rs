@@ -28,11 +28,11 @@ use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount as mount_as, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::signal::{Signal, kill};
-use quorum_arbiter::block::in_use::{self, describe_process, pids};
-use quorum_arbiter::block::mounts::{Mount, Table, other_namespaces};
 use quorum_arbiter::host::now;
-use quorum_arbiter::internal::pinned::{pin_mount_point, unmount_at};
 use quorum_arbiter::internal::threads;
+use quorum_host::in_use::{self, describe_process, pids};
+use quorum_host::mounts::{Mount, Table, other_namespaces};
+use quorum_host::pinned::{pin_mount_point, unmount_at};
 use rustix::fs::{Mode, OFlags, openat, syncfs};
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -227,10 +227,7 @@ impl<'a> Unmounter<'a> {
     /// Unmounts the file system in other mount namespaces. Returns whether it is gone from all of
     /// them.
     fn unmount_in_other_namespaces(&mut self, file_system: u64) -> bool {
-        let has_it = |process: &u32| {
-            let table = Table::of(*process);
-            table.iter().any(|mount| mount.file_system == file_system)
-        };
+        let has_it = |process: &u32| may_have_mount(*process, file_system);
         let known = self.namespaces.take();
         let known = known.unwrap_or_else(|| other_namespaces(&pids()));
         let known: Vec<u32> = known.into_iter().filter(has_it).collect();
@@ -255,12 +252,7 @@ impl<'a> Unmounter<'a> {
     /// their mounts. Returns whether the remount succeeded.
     fn try_remount_read_only(&self, own: &Mount) -> bool {
         let known = self.namespaces.as_deref().unwrap_or_default();
-        let has_it = |process: &&u32| {
-            let table = Table::of(**process);
-            table
-                .iter()
-                .any(|mount| mount.file_system == own.file_system)
-        };
+        let has_it = |process: &&u32| may_have_mount(**process, own.file_system);
         let is_locked = known
             .iter()
             .filter(has_it)
@@ -292,8 +284,9 @@ impl<'a> Unmounter<'a> {
             own.is_some()
         });
         if is_there == Ok(false) && self.file_system.is_some() {
-            // Include processes with open files in a detached mount.
-            found.extend(in_use::processes(&self.settings.disk));
+            // Include processes with open files in a detached mount. After an error, the unmount
+            // remains incomplete and tries again.
+            found.extend(in_use::processes(&self.settings.disk).into_iter().flatten());
         }
         for process in found {
             // The process may have exited already.
@@ -326,15 +319,23 @@ impl<'a> Unmounter<'a> {
     }
 }
 
+/// Returns `false` only if the namespace of `process` is known to lack the file system.
+fn may_have_mount(process: u32, file_system: u64) -> bool {
+    let lacks = |table: Table| table.iter().all(|mount| mount.file_system != file_system);
+    !Table::of(process).is_ok_and(lacks)
+}
+
 /// Returns whether all remaining mounts of the disk are read-only, unused, and in namespaces where
 /// they are locked.
 fn has_only_inert_mounts(disk: &Path) -> bool {
     let tables = other_namespaces(&pids()).into_iter().map(Table::of);
-    let mounts = tables.flat_map(|table| table.iter().cloned().collect::<Vec<Mount>>());
-    let kept: Vec<Mount> = mounts
+    let Ok(tables) = tables.collect::<io::Result<Vec<Table>>>() else {
+        return false;
+    };
+    let kept: Vec<&Mount> = (tables.iter().flat_map(Table::iter))
         .filter(|mount| mount.is_of(disk) == Some(true))
         .collect();
-    let is_inert = |mount: &Mount| mount.is_read_only && !mount.driver.starts_with("fuse");
+    let is_inert = |mount: &&Mount| mount.is_read_only && !mount.driver.starts_with("fuse");
     let numbers = kept.iter().map(|mount| mount.id).collect();
     !kept.is_empty() && kept.iter().all(is_inert) && processes_using_mounts(&numbers).is_empty()
 }
@@ -366,10 +367,10 @@ fn unmount_in_namespace(process: u32, file_system: u64) -> io::Result<RemainingM
         setns(namespace, CloneFlags::CLONE_NEWNS)?;
         let mounted = || {
             let flags = OFlags::RDONLY | OFlags::CLOEXEC;
-            let mut text = String::new();
+            let mut bytes = Vec::new();
             let mut file = File::from(openat(&own, "mountinfo", flags, Mode::empty())?);
-            file.read_to_string(&mut text)?;
-            io::Result::Ok(Table::parse(&text))
+            file.read_to_end(&mut bytes)?;
+            io::Result::Ok(Table::parse(bytes))
         };
         let mut refused = false;
         for mount in mounted()?.select_with_submounts(|mount| mount.file_system == file_system) {

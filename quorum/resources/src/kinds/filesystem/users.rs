@@ -2,7 +2,7 @@
 
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
-use quorum_arbiter::block::in_use::pids;
+use quorum_host::in_use::pids;
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use std::collections::BTreeSet;
 use std::fs::{read_dir, read_to_string};

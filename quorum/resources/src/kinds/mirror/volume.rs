@@ -7,7 +7,7 @@ use crate::kinds::standby::{Survey, files, is_listened_on, tool};
 use crate::kinds::{Outcome, Place, Trouble};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use quorum_arbiter::block::content::{self, WINDOW_BYTES};
-use quorum_arbiter::block::in_use;
+use quorum_host::in_use;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::FileTypeExt;

@@ -8,9 +8,9 @@ use super::faults::NfsSymptom;
 use super::sandbox::{PRIVATE, RECORDS, bind};
 use super::{about, nfsd, reserve};
 use nix::mount::MntFlags;
-use quorum_arbiter::block::mounts::Table;
-use quorum_arbiter::internal::pinned::{Pinned, unmount_at};
 use quorum_core::resource::internal::nfs::{Export, Settings};
+use quorum_host::mounts::Table;
+use quorum_host::pinned::{Pinned, unmount_at};
 use scsi::internal::files::write_public;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -163,7 +163,7 @@ impl Tree {
 
     /// Creates a directory if it is missing. Returns why it cannot be exported, if it cannot.
     fn prepare(&self, path: &Path) -> io::Result<Option<String>> {
-        let table = Table::parse(&fs::read_to_string("/proc/thread-self/mountinfo")?);
+        let table = Table::of_thread()?;
         let mount = path.ancestors().find(|above| table.at(above).is_some());
         let Some(mount) = mount.filter(|at| self.mounts.iter().any(|own| own == at)) else {
             return Ok(Some("it is on a file system outside mounts".to_owned()));

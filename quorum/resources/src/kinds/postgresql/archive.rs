@@ -9,7 +9,7 @@ use super::copy::DatabaseCopy;
 use super::history::ControlData;
 use crate::kinds::Outcome;
 use crate::kinds::standby::{CopyObservation, Site, Stand, files};
-use quorum_arbiter::internal::pinned::Pinned;
+use quorum_host::pinned::Pinned;
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;

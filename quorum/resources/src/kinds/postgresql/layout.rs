@@ -3,7 +3,7 @@
 use super::refill::entries;
 use super::server::Server;
 use crate::kinds::Trouble;
-use quorum_arbiter::block::mounts::Table;
+use quorum_host::mounts::Table;
 use std::path::PathBuf;
 
 /// Describes such a part, as a phrase that follows "a database".
@@ -14,12 +14,16 @@ pub(super) fn unsupported_layout(server: &Server) -> Result<Option<String>, Trou
     if server.file("pg_wal").is_symlink() {
         return Ok(Some("whose pg_wal is a link".into()));
     }
-    Ok(inner_mount(server).map(|at| format!("with a mount point at {}", at.display())))
+    Ok(inner_mount(server)?.map(|at| format!("with a mount point at {}", at.display())))
 }
 
 /// Returns why a full copy cannot replace this data directory.
 pub(super) fn refill_obstacle(server: &Server) -> Option<String> {
-    if let Some(at) = inner_mount(server) {
+    let inner = match inner_mount(server) {
+        Ok(inner) => inner,
+        Err(why) => return Some(why.0),
+    };
+    if let Some(at) = inner {
         let at = at.display();
         return Some(format!(
             "{at} is a mount point, which a new copy cannot replace: move its files into the data \
@@ -55,11 +59,11 @@ fn tablespaces(server: &Server) -> impl Iterator<Item = (PathBuf, bool)> {
     })
 }
 
-fn inner_mount(server: &Server) -> Option<PathBuf> {
-    let (data, table) = (
-        server.settings.data.canonicalize().ok()?,
-        Table::own().ok()?,
-    );
+fn inner_mount(server: &Server) -> Result<Option<PathBuf>, Trouble> {
+    let Ok(data) = server.settings.data.canonicalize() else {
+        return Ok(None);
+    };
+    let table = Table::own().map_err(|why| Trouble(why.to_string()))?;
     let is_inside = |at: &&PathBuf| **at != data && at.starts_with(&data);
-    table.iter().map(|one| &one.at).find(is_inside).cloned()
+    Ok(table.iter().map(|one| &one.at).find(is_inside).cloned())
 }

@@ -14,7 +14,7 @@ use super::session::Session;
 use super::wal;
 use crate::kinds::standby::{Progress, files, tool};
 use crate::kinds::{Outcome, Trouble};
-use quorum_arbiter::internal::pinned::Pinned;
+use quorum_host::pinned::Pinned;
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, chown};

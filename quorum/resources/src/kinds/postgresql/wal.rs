@@ -9,7 +9,7 @@
     reason = "PostgreSQL writes its log in the host's byte order"
 )]
 
-use quorum_arbiter::internal::pinned::Pinned;
+use quorum_host::pinned::Pinned;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::FileExt;

@@ -1,7 +1,7 @@
 //! The small files in which copies keep their state. They are replaced atomically.
 
 use crate::kinds::{Outcome, Trouble};
-use quorum_arbiter::internal::pinned::Pinned;
+use quorum_host::pinned::Pinned;
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, fchown};

@@ -7,8 +7,8 @@
 
 use super::drop_in::environment_mark;
 use nix::unistd::Pid;
-use quorum_arbiter::block::in_use::pids;
 use quorum_arbiter::keeper;
+use quorum_host::in_use::pids;
 use std::collections::BTreeSet;
 use std::fs::{read, read_to_string};
 

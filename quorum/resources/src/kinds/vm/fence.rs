@@ -11,12 +11,13 @@
 use super::Machine;
 use super::qemu::wait;
 use super::storage::{Access, Medium, Storage};
-use crate::kinds::data_disks::stack::Block;
+use crate::kinds::data_disks::stack::block_of;
 use crate::kinds::data_disks::store::holdings_at;
 use crate::kinds::data_disks::{Phase, members};
 use crate::kinds::filesystem::{ReservationSupport, ReservedDisk};
 use crate::kinds::{Outcome, Trouble};
 use quorum_core::resource::internal::{Disk, Source};
+use quorum_host::stack::Block;
 use scsi::disk::internal::{has_name, is_same_unit};
 use std::fs::{canonicalize, metadata, read_dir, read_to_string};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
@@ -185,7 +186,7 @@ impl Machine {
         // The service may take the disk under a name that it was recorded with earlier.
         let is_taken = |disk: &Disk| {
             is_held(&disk.wwid)
-                || Block::of(disk).is_some_and(|block| block.names().iter().any(|one| is_held(one)))
+                || block_of(disk).is_some_and(|block| block.names().iter().any(|one| is_held(one)))
         };
         if wait(timeout, || found.disks.iter().all(is_taken)) {
             return Ok(());

@@ -13,7 +13,7 @@ use crate::kinds::Trouble;
 use nix::fcntl::{AT_FDCWD, FcntlArg, fcntl};
 use nix::sys::stat::{UtimensatFlags, utimensat};
 use nix::sys::time::TimeSpec;
-use quorum_arbiter::internal::pinned::Pinned;
+use quorum_host::pinned::Pinned;
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::{File, canonicalize, metadata, read_dir};

@@ -14,6 +14,7 @@ use crate::kinds::subprocess::SEARCH_PATH;
 use crate::kinds::{Outcome, Trouble};
 use nix::errno::Errno;
 use nix::sys::statfs::statfs;
+use quorum_host::mounts::{Mount, Table};
 use std::fs::{metadata, read_to_string};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -300,11 +301,6 @@ fn is_shared_fuse(path: &str) -> bool {
     let Ok(number) = metadata(path).map(|found| found.dev()) else {
         return false;
     };
-    let device = format!("{}:{}", libc::major(number), libc::minor(number));
-    let mounts = read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let mut mounts = mounts
-        .lines()
-        .filter(|line| line.split(' ').nth(2) == Some(&device));
-    let kind = mounts.find_map(|line| line.split_once(" - ")?.1.split(' ').next());
-    kind.is_some_and(|kind| SHARED_FUSE.contains(&kind))
+    let is_shared = |one: &Mount| one.file_system == number && SHARED_FUSE.contains(&&*one.driver);
+    Table::own().is_ok_and(|table| table.iter().any(is_shared))
 }

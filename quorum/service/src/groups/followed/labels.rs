@@ -3,7 +3,7 @@
 //! A restored file keeps the label of the local file that it replaces. A new one inherits from its
 //! directory, unless the policy has another label for its path.
 
-use quorum_arbiter::internal::pinned::{Pinned, split};
+use quorum_host::pinned::{Pinned, split};
 use rustix::fs::{XattrFlags, getxattr, lsetxattr};
 use std::io;
 use std::path::Path;

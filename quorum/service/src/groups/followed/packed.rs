@@ -4,8 +4,8 @@
 
 use super::attributes::{Attribute, attributes_of};
 use minicbor::{Decode, Encode};
-use quorum_arbiter::internal::pinned::{Pinned, split};
 use quorum_core::views::FILES_BYTES_MAX;
+use quorum_host::pinned::{Pinned, split};
 use quorum_net::files::read;
 use std::fs;
 use std::io::{self, ErrorKind};

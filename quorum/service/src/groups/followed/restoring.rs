@@ -3,8 +3,8 @@
 use super::packed::{Entry, NO_FILES, pack};
 use super::staging::{build_tree, remove};
 use super::swap::{Pair, exists, mount_within, swap_all, unused_name};
-use quorum_arbiter::internal::pinned::{Pinned, split};
 use quorum_core::views::FILES_BYTES_MAX;
+use quorum_host::pinned::{Pinned, split};
 use quorum_net::files::{self, read, with_suffix};
 use std::collections::BTreeMap;
 use std::io;
@@ -126,7 +126,7 @@ fn replace_trees(
         // Strip any trailing slash, which would put the temporary name inside the directory.
         let path: PathBuf = Path::new(name).components().collect();
         // Removing the old tree would empty a file system that is mounted in it.
-        if !keeps_old && let Some(mount) = mount_within(&path) {
+        if !keeps_old && let Some(mount) = mount_within(&path).map_err(|why| why.to_string())? {
             let mount = mount.display();
             return Err(format!(
                 "cannot replace {name}, because {mount} is a mount point; follow other paths"

@@ -7,7 +7,7 @@ use super::attributes::set_attributes;
 use super::labels::label;
 use super::packed::{Content, Entry, join};
 use super::swap::Pair;
-use quorum_arbiter::internal::pinned::{Pinned, split};
+use quorum_host::pinned::{Pinned, split};
 use quorum_net::files::{with_suffix, write_new};
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, Permissions};

@@ -1,7 +1,7 @@
 //! Puts prepared files and directories into place.
 
-use quorum_arbiter::block::mounts::Table;
-use quorum_arbiter::internal::pinned::Pinned;
+use quorum_host::mounts::Table;
+use quorum_host::pinned::Pinned;
 use quorum_net::files::{sync_parent_dir, with_suffix};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
@@ -63,12 +63,15 @@ fn swap(root: &Path, new: &Path, may_discard: bool) -> io::Result<()> {
 }
 
 /// Returns a mount point at or below `root`.
-pub(super) fn mount_within(root: &Path) -> Option<PathBuf> {
+pub(super) fn mount_within(root: &Path) -> io::Result<Option<PathBuf>> {
     // If `root` itself is a link, only the link is replaced.
-    let root = root.parent()?.canonicalize().ok()?.join(root.file_name()?);
-    let mounts = Table::own().ok()?;
+    let resolve = || Some(root.parent()?.canonicalize().ok()?.join(root.file_name()?));
+    let Some(root) = resolve() else {
+        return Ok(None);
+    };
+    let mounts = Table::own()?;
     let found = mounts.iter().find(|one| one.at.starts_with(&root));
-    found.map(|one| one.at.clone())
+    Ok(found.map(|one| one.at.clone()))
 }
 
 pub(super) fn exists(path: &Path) -> bool {

@@ -3,7 +3,7 @@
 use super::super::COMMAND_TIMEOUT;
 use super::keeping::{PathFindings, Upkeep};
 use super::{Assignment, Fence, OpenDisk, Relation, STEPS_MAX};
-use crate::kinds::data_disks::stack::Block;
+use crate::kinds::data_disks::stack::block_of;
 use crate::kinds::data_disks::store::holdings_at;
 use crate::kinds::{Outcome, Place, Trouble};
 use quorum_core::ids::Position;
@@ -38,7 +38,7 @@ impl GroupFence {
         record: Option<&Record>,
     ) -> Self {
         let name = if disk.is_in_sysfs {
-            Block::of(disk).map(|block| block.node())
+            block_of(disk).map(|block| block.node())
         } else {
             Some(disk.name.clone())
         };

@@ -235,7 +235,7 @@ fn a_new_session_that_looks_like_the_old_one_is_asked_and_registered() {
         );
         assert_eq!(is_shut_out(paths, 0, &state, TIMEOUT), !has_lease);
     }
-    let conflict = |nexus| quorum_arbiter::internal::conflict::describe(&script.name(nexus));
+    let conflict = |nexus| quorum_host::conflict::describe(&script.name(nexus));
     assert!(conflict("b").unwrap().contains("reservation conflict"));
     assert_eq!(conflict("a"), None);
     std::fs::remove_file(script.disk).unwrap();

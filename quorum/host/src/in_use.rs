@@ -15,13 +15,13 @@
 //! no decision depends on it.
 
 use super::mounts::{Mount, Table, other_namespaces};
-use crate::internal::threads;
 use nix::unistd::Pid;
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::mpsc::channel;
+use std::thread::Builder;
 use std::time::Duration;
 
 /// Interval between two probes. Another process's probe also claims the device briefly.
@@ -75,7 +75,7 @@ pub fn describe_device_users(device: &Path) -> String {
     let (found_in, found) = channel();
     let device = device.to_owned();
     // Without a thread, the search finds nothing.
-    let _search = threads::spawn("device-users", move || {
+    let _search = Builder::new().name("device-users".into()).spawn(move || {
         let _nobody_waits_any_more = found_in.send(find_device_users(&device));
     });
     let mut keepers = found.recv_timeout(SEARCH_TIMEOUT).unwrap_or_default();
@@ -92,13 +92,15 @@ pub fn describe_device_users(device: &Path) -> String {
 }
 
 /// Returns the processes that use the device's file system, except this process and PID 1.
-#[must_use]
-pub fn processes(device: &Path) -> Vec<Pid> {
+///
+/// # Errors
+/// Fails if the mount table cannot be read.
+pub fn processes(device: &Path) -> io::Result<Vec<Pid>> {
     let Ok(number) = fs::metadata(device).map(|node| node.rdev()) else {
-        return Vec::new();
+        return Ok(Vec::new());
     };
     let mut numbers = vec![number];
-    let table = Table::own().unwrap_or_default();
+    let table = Table::own()?;
     numbers.extend(
         mounts_of_device(&table, number).filter_map(|mount| mounted_device_number(&mount.at)),
     );
@@ -108,9 +110,9 @@ pub fn processes(device: &Path) -> Vec<Pid> {
         pid != own && pid != 1 && numbers.iter().any(of)
     };
     let found = pids().into_iter().filter(|pid| uses(*pid));
-    found
+    Ok(found
         .filter_map(|pid| Some(Pid::from_raw(i32::try_from(pid).ok()?)))
-        .collect()
+        .collect())
 }
 
 /// Returns the device number of the files under a mount point. On btrfs, this differs from the
@@ -120,20 +122,6 @@ fn mounted_device_number(at: &Path) -> Option<u64> {
     let around = fs::metadata(at.parent()?).ok()?.dev();
     let inside = fs::metadata(at).ok()?.dev();
     (inside != around).then_some(inside)
-}
-
-/// The mount at a given path.
-pub use super::mounts::Mount as Mounted;
-
-crate::compat::aliases!(block::in_use);
-
-/// Returns the mount that this process sees at `place`. Reads only the kernel's table, so a hung
-/// file system is not touched.
-///
-/// # Errors
-/// Fails if the mount table cannot be read.
-pub fn mounted_in(place: &Path) -> io::Result<Option<Mounted>> {
-    Ok(Table::own()?.at(place).cloned())
 }
 
 /// Lists the device's mounts in all namespaces, then the devices stacked on it, then the processes
@@ -147,7 +135,7 @@ fn find_device_users(device: &Path) -> Vec<String> {
     }
     let number = found.rdev();
     let pids = pids();
-    let mut keepers = describe_mounts(number, &pids);
+    let mut keepers = describe_mounts(number, &pids).unwrap_or_else(|why| vec![why.to_string()]);
     keepers.extend(describe_stacked_devices(number));
     // A file system that was shut down may fail to report its device number.
     let mut unconfirmed = Vec::new();
@@ -187,13 +175,13 @@ pub fn describe_process(pid: u32) -> String {
     format!("{pid} ({})", name.trim())
 }
 
-fn describe_mounts(number: u64, pids: &[u32]) -> Vec<String> {
-    let own = Table::own().unwrap_or_default();
+fn describe_mounts(number: u64, pids: &[u32]) -> io::Result<Vec<String>> {
+    let own = Table::own()?;
     let mut found: Vec<String> = mounts_of_device(&own, number)
         .map(|mount| format!("mounted on {}", mount.at.display()))
         .collect();
     for pid in other_namespaces(pids) {
-        found.extend(mounts_of_device(&Table::of(pid), number).map(|mount| {
+        found.extend(mounts_of_device(&Table::of(pid)?, number).map(|mount| {
             format!(
                 "mounted on {} in the mount namespace of process {}",
                 mount.at.display(),
@@ -201,7 +189,7 @@ fn describe_mounts(number: u64, pids: &[u32]) -> Vec<String> {
             )
         }));
     }
-    found
+    Ok(found)
 }
 
 fn mounts_of_device(table: &Table, number: u64) -> impl Iterator<Item = &Mount> {

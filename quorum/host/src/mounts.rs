@@ -1,12 +1,17 @@
 //! Reads the kernel's mount tables, without touching file systems that may hang.
+//!
+//! A table is read as bytes, because any user can give a mount point a name that is not UTF-8. An
+//! error means that the mounts are unknown, and never that there are none.
 
-use crate::host::mountinfo::unescape_octal;
+use crate::mount_calls::mount_id;
+use nix::errno::Errno;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::fs;
+use std::fs::{self, File};
 use std::io;
+use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStringExt;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 /// The mount options that mean read-only. After an error, ext4 shows the last two options in this
@@ -24,6 +29,8 @@ pub struct Mount {
     /// The device number shared by all mounts of the file system. On btrfs, this number does not
     /// identify a block device.
     pub file_system: u64,
+    /// The directory of the file system that the mount shows.
+    pub root: PathBuf,
     /// The mount point.
     pub at: PathBuf,
     /// The kernel's name for the file system type.
@@ -38,28 +45,46 @@ pub struct Mount {
 
 impl Mount {
     /// Parses a line of `mountinfo`.
-    fn parse(line: &str) -> Option<Self> {
-        let (mount, file_system) = line.split_once(" - ")?;
-        let mut words = mount.split(' ');
-        let id = words.next()?.parse().ok()?;
-        let parent = words.next()?.parse().ok()?;
-        let (major, minor) = words.next()?.split_once(':')?;
-        let number = libc::makedev(major.parse().ok()?, minor.parse().ok()?);
-        let at = OsString::from_vec(unescape_octal(words.nth(1)?));
-        let mut words = file_system.split(' ');
+    fn parse(line: &[u8]) -> Option<Self> {
+        let mut words = line.split(|byte| *byte == b' ');
+        let text = |word| String::from_utf8_lossy(word).into_owned();
+        let id = text(words.next()?).parse().ok()?;
+        let parent = text(words.next()?).parse().ok()?;
+        let number = text(words.next()?);
+        let (major, minor) = number.split_once(':')?;
+        let (root, at) = (unescape(words.next()?), unescape(words.next()?));
+        let mut words = words.skip_while(|word| *word != b"-").skip(1).map(text);
         let (driver, source, options) = (words.next()?, words.next()?, words.next()?);
         Some(Self {
             id,
             parent,
-            file_system: number,
-            at: at.into(),
-            driver: driver.to_owned(),
-            source: source.to_owned(),
-            options: options.to_owned(),
+            file_system: libc::makedev(major.parse().ok()?, minor.parse().ok()?),
+            root,
+            at,
+            driver,
+            source,
             is_read_only: options
                 .split(',')
                 .any(|option| READ_ONLY_OPTIONS.contains(&option)),
+            options,
         })
+    }
+
+    /// Opens the mount point, which may block. The table identifies what was opened, because the
+    /// files of a btrfs have device numbers that it does not list.
+    ///
+    /// # Errors
+    /// Fails with `EINVAL` if the path leads to another file system, as it does after an unmount.
+    pub fn open_root(&self) -> io::Result<File> {
+        let mut options = File::options();
+        options.read(true).custom_flags(libc::O_DIRECTORY);
+        let root = options.open(&self.at)?;
+        let (id, table) = (mount_id(root.as_fd())?, Table::own()?);
+        let opened = table.iter().find(|one| one.id == id);
+        if opened.is_some_and(|one| one.file_system == self.file_system && one.at == self.at) {
+            return Ok(root);
+        }
+        Err(Errno::EINVAL.into())
     }
 
     /// Returns whether the device with this number backs the mount. Also checks the mount's source,
@@ -84,7 +109,7 @@ impl Mount {
 
 /// The mounts of one namespace, in creation order. A later mount hides earlier ones at the same
 /// path.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Table(Vec<Mount>);
 
 impl Table {
@@ -93,20 +118,41 @@ impl Table {
     /// # Errors
     /// Fails if the table cannot be read.
     pub fn own() -> io::Result<Self> {
-        fs::read_to_string("/proc/self/mountinfo").map(|text| Self::parse(&text))
+        Self::read("self")
+    }
+
+    /// Reads the table of the calling thread, which may have a namespace of its own.
+    ///
+    /// # Errors
+    /// Fails if the table cannot be read.
+    pub fn of_thread() -> io::Result<Self> {
+        Self::read("thread-self")
     }
 
     /// Reads another process's mount table, which is empty if the process has exited.
-    #[must_use]
-    pub fn of(process: u32) -> Self {
-        let text = fs::read_to_string(format!("/proc/{process}/mountinfo"));
-        Self::parse(&text.unwrap_or_default())
+    ///
+    /// # Errors
+    /// Fails if the table cannot be read for another reason.
+    pub fn of(process: u32) -> io::Result<Self> {
+        // The kernel returns EINVAL for a zombie.
+        let exited = [io::ErrorKind::NotFound, io::ErrorKind::InvalidInput];
+        match Self::read(&process.to_string()) {
+            Err(error) if exited.contains(&error.kind()) => Ok(Self(Vec::new())),
+            read => read,
+        }
+    }
+
+    fn read(process: &str) -> io::Result<Self> {
+        let path = format!("/proc/{process}/mountinfo");
+        let failed = |error: io::Error| io::Error::new(error.kind(), format!("{path}: {error}"));
+        fs::read(&path).map(Self::parse).map_err(failed)
     }
 
     /// Parses the contents of a `mountinfo` file.
     #[must_use]
-    pub fn parse(text: &str) -> Self {
-        Self(text.lines().filter_map(Mount::parse).collect())
+    pub fn parse(bytes: impl AsRef<[u8]>) -> Self {
+        let lines = bytes.as_ref().split(|byte| *byte == b'\n');
+        Self(lines.filter_map(Mount::parse).collect())
     }
 
     /// Returns all mounts.
@@ -165,6 +211,28 @@ pub fn other_namespaces(processes: &[u32]) -> Vec<u32> {
     processes.iter().filter(is_new).copied().collect()
 }
 
+/// Undoes the kernel's escaping of space, tab, newline and backslash as `\` and three octal digits.
+fn unescape(mut rest: &[u8]) -> PathBuf {
+    let mut bytes = Vec::with_capacity(rest.len());
+    while let Some((first, after)) = rest.split_first() {
+        let digits = after
+            .get(..3)
+            .and_then(|digits| std::str::from_utf8(digits).ok());
+        let code = digits.and_then(|digits| u8::from_str_radix(digits, 8).ok());
+        match (first, code) {
+            (b'\\', Some(code)) => {
+                bytes.push(code);
+                rest = &after[3..];
+            }
+            (byte, _) => {
+                bytes.push(*byte);
+                rest = after;
+            }
+        }
+    }
+    OsString::from_vec(bytes).into()
+}
+
 #[cfg(test)]
 mod tests {
     use super::Table;
@@ -197,6 +265,38 @@ a - b
         let proc = Table::own().unwrap();
         let proc = proc.at(Path::new("/proc")).unwrap();
         assert_eq!(proc.is_of(Path::new("/nonexistent/device")), None);
+    }
+
+    #[test]
+    fn names_that_are_not_utf8_hide_no_mount() {
+        let table = Table::parse(
+            b"1 0 0:5 /\xff /caf\xe9\\040x rw - tmpfs \xfe rw,a=\xfd\n2 0 0:6 / /b rw - xfs  rw\n",
+        );
+        let places = Vec::from_iter(
+            table
+                .iter()
+                .map(|one| one.at.as_os_str().as_encoded_bytes()),
+        );
+        assert_eq!(places, [&b"/caf\xe9 x"[..], b"/b"]);
+    }
+
+    #[test]
+    fn only_the_listed_file_system_is_opened() {
+        let mut proc = Table::own()
+            .unwrap()
+            .at(Path::new("/proc"))
+            .unwrap()
+            .clone();
+        proc.open_root().unwrap();
+        proc.at.push("sysvipc");
+        assert!(proc.open_root().is_err(), "this is no mount point");
+        proc.at = "/".into();
+        assert!(proc.open_root().is_err(), "this is another file system");
+    }
+
+    #[test]
+    fn a_process_that_is_gone_has_no_mounts() {
+        assert_eq!(Table::of(u32::MAX).unwrap().iter().count(), 0);
     }
 
     #[test]

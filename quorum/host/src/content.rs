@@ -3,8 +3,6 @@
 //!
 //! Invariant: any non-zero byte counts as content, whether or not it is recognised.
 
-crate::compat::aliases!(block::content);
-
 /// A format's description, and the offset and value of its magic bytes.
 struct Signature {
     what: &'static str,
@@ -156,7 +154,7 @@ pub fn recognise(head: &[u8]) -> Vec<&'static str> {
 }
 
 /// Returns the formats at the start of a disk that several hosts write at once.
-pub(crate) fn recognise_shared(head: &[u8]) -> Vec<&'static str> {
+pub fn recognise_shared(head: &[u8]) -> Vec<&'static str> {
     let mut found = matching_formats(&SHARED_SIGNATURES, head, Some);
     if head
         .chunks(512)
@@ -175,7 +173,7 @@ pub(crate) fn recognise_shared(head: &[u8]) -> Vec<&'static str> {
 }
 
 /// Returns the shared formats that begin `offset` bytes into a disk, or have their signature there.
-pub(crate) fn recognise_shared_sample(sample: &[u8], offset: usize) -> Vec<&'static str> {
+pub fn recognise_shared_sample(sample: &[u8], offset: usize) -> Vec<&'static str> {
     matching_formats(&SHARED_SIGNATURES, sample, |at| {
         Some(at.checked_sub(offset).unwrap_or(at))
     })
@@ -183,7 +181,7 @@ pub(crate) fn recognise_shared_sample(sample: &[u8], offset: usize) -> Vec<&'sta
 
 /// Returns the distinct formats recognised at the end of a disk. `tail` must end where the disk
 /// ends.
-pub(crate) fn recognise_tail(tail: &[u8], disk_bytes: u64) -> Vec<&'static str> {
+pub fn recognise_tail(tail: &[u8], disk_bytes: u64) -> Vec<&'static str> {
     let mut found = matching_formats(&TAIL_SIGNATURES, tail, |back| tail.len().checked_sub(back));
     for (what, multiple, back) in MD_TAIL_SUPERBLOCKS {
         let from_the_end = back + disk_bytes % multiple;
