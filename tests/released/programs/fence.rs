@@ -1,0 +1,21 @@
+//! `fence DISK OWN_KEY VICTIM_KEY`: joins a disk, and shuts another host out of it.
+#![expect(clippy::print_stdout, reason = "an example")]
+
+use scsi::{Access, FenceOutcome, SharedDisk};
+
+fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let [_, name, own, victim] = &std::env::args().collect::<Vec<_>>()[..] else {
+        return Err("usage: fence DISK OWN_KEY VICTIM_KEY".into());
+    };
+    let (own, victim) = (own.parse()?, victim.parse()?);
+    let mut disk = SharedDisk::open(name, &Access::from_env())?;
+    // A host that has joined before calls `resume`, which fails if it was fenced itself.
+    let mut host = disk.register(own)?;
+    if host.fence(victim)? != FenceOutcome::Removed {
+        return Err(
+            format!("{victim} was not registered; check that it is the victim's key").into(),
+        );
+    }
+    println!("fenced {victim}: {:?}", disk.state()?.reservation);
+    Ok(())
+}
