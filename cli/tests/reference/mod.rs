@@ -4,4 +4,5 @@
 mod conditions;
 mod metrics;
 mod parameters;
+mod schemas;
 mod settings;

@@ -1,4 +1,4 @@
-//! Keeps the generated parts of `docs/reference/` equal to the code.
+//! Keeps the generated parts of `docs/reference/`, and the saved texts, equal to the code.
 //!
 //! A part lies between the lines `<!-- generated: NAME -->` and `<!-- end -->`. The test that
 //! renders it has `reference::` in its path, so that one command updates all parts.
@@ -44,5 +44,23 @@ pub fn assert_generated(page: &str, name: &str, text: &str) {
         );
         let new = format!("{before}{begin}{text}{end}{after}");
         std::fs::write(path, new).expect("the page is writable");
+    }
+}
+
+/// Asserts that the file `name` in `cli/tests/reference/saved/` has `text`. With `UPDATE_DOCS` set,
+/// rewrites it instead, so that each change of what users' scripts see is a diff to review.
+///
+/// # Panics
+///
+/// If the file is missing or out of date.
+pub fn assert_saved(name: &str, text: &str) {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cli/tests/reference/saved");
+    let path = directory.join(name);
+    if std::fs::read_to_string(&path).ok().as_deref() != Some(text) {
+        assert!(
+            std::env::var_os("UPDATE_DOCS").is_some(),
+            "cli/tests/reference/saved/{name} is out of date; run: {UPDATE_COMMAND}"
+        );
+        std::fs::write(path, text).expect("the file is writable");
     }
 }
