@@ -750,9 +750,14 @@ impl Node {
             (self.lease, self.may_start) = (lease, may_start);
             self.pass_lease_to_runner(now);
         }
-        let thaws_until = may_start.then(|| self.membership.thaws_until());
-        self.runner
-            .set_thaws_until(now.at, thaws_until.unwrap_or(Instant::ZERO));
+        let thaws_until = if may_start {
+            self.membership.thaws_until()
+        } else if self.thaws_before_switch() && !self.membership.is_fenced(self.me) {
+            self.membership.thaws_until().max(lease.acts_until)
+        } else {
+            Instant::ZERO
+        };
+        self.runner.set_thaws_until(now.at, thaws_until);
     }
 
     /// Gives the runner the current lease, unless this node is being fenced. Such a node gets no

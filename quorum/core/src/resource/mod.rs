@@ -313,6 +313,12 @@ impl Runner {
         }
     }
 
+    /// Returns whether a group that has not been terminated is frozen, or is about to be.
+    pub(crate) fn awaits_thaw(&self, now: Instant) -> bool {
+        let mut runs = self.runs.values().filter(|run| !run.ending);
+        runs.any(|run| run.frozen.is_some() || now >= self.runs_until)
+    }
+
     /// Returns whether that permission covers an assignment.
     pub(crate) fn may_thaw(&self, now: Instant, group: &str, assignment: Position) -> bool {
         let is_assigned = self

@@ -7,7 +7,7 @@ quorum_protocol::guards! {
     RequestsWait,
     /// An owner switches no node off, and changes no absence mark, admission or set of disks.
     MembershipWaits,
-    /// A node starts and thaws no group. Its wait for assignments that the disk lost is too short.
+    /// A node starts no group. Its wait for assignments that the disk lost is too short.
     NothingStarts,
     /// An owner does not park. Its settle time may not have outlasted its predecessor.
     NobodyParks,

@@ -13,8 +13,10 @@
 //! lower one at any stage, so a change is undone by a change to the old profile.
 //!
 //! Invariants:
-//! * a node whose note is not settled starts and thaws no group, and as owner logs only epochs,
-//!   evictions and the change itself;
+//! * a node whose note is not settled starts no group, and as owner logs only epochs, evictions
+//!   and the change itself;
+//! * such a node thaws groups only until it announces that it has stopped doing so, and no node
+//!   switches before that, so every thaw happens while all nodes have the old times;
 //! * no node uses other times or extends its lease before every node has flushed its agreement;
 //! * the end is logged only after every lease from before the last switch must have expired;
 //! * the times with which the cluster was created stay in its keys and logs, as its identity.
@@ -31,6 +33,7 @@ pub use progress::{Phase, Progress};
 use super::{Message, Node, Now, Output};
 use crate::Instant;
 use crate::ids::{Epoch, NodeNumber};
+use crate::level::Level;
 use crate::membership::{Lease, WRITE_BACK_DELAY};
 use crate::times::ClusterTimes;
 use crate::times::internal::Profile;
@@ -47,6 +50,10 @@ const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// The interval at which an open change is announced again.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long frozen groups may delay the switch once all nodes have agreed. It covers a new owner
+/// after an outage, and is bounded because a cluster whose disk is too slow gets none.
+const THAW_WAIT: Duration = Duration::from_secs(15);
+
 /// What a node knows about changes of the profile.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct ProfileState {
@@ -60,6 +67,10 @@ pub(super) struct ProfileState {
     peers: BTreeMap<NodeNumber, Announcement>,
     /// The last announcement that this node sent, and when.
     sent: Option<(Announcement, Instant)>,
+    /// Whether this node still thaws groups although it has agreed. It never returns to doing so.
+    may_thaw: bool,
+    /// Since when only thaws keep the switch waiting.
+    awaits_thaws_since: Option<Instant>,
     extended_until: Instant,
     restart_at: Option<Instant>,
     /// Until when the disk may still forget an eviction.
@@ -279,6 +290,7 @@ impl Node {
             self.profile.switched_since = None;
             return;
         };
+        self.stop_thawing_if_ready(now.at, change);
         self.switch_if_agreed(now.at, change);
         self.announce(now.at);
         self.rejoin_after_leaving(now.at);
@@ -297,6 +309,12 @@ impl Node {
         let known = note.map(|note| note.change);
         let starts_with = note.map(|note| note.starts_with).or(self.profile.running);
         if Some(change) > known.max(self.views().cluster.profile_change) {
+            // A node that has not acted since its start may have been restored, and have lost a
+            // note on which the others rely. An older node would switch without waiting.
+            self.profile.may_thaw = !self.has_unsettled_profile()
+                && self.lease.acts_until > Instant::ZERO
+                && self.views().cluster.has_level(Level::SEVEN);
+            self.profile.awaits_thaws_since = None;
             self.profile.note = Some(Note {
                 change,
                 stage: Stage::Agreed,
@@ -338,6 +356,7 @@ impl Node {
             has_times: self.profile.running == Some(note.change.profile),
             nodes: self.remaining_nodes(),
             has_cached_eviction: now < self.profile.eviction_cached_until,
+            may_thaw: self.profile.may_thaw,
         })
     }
 
@@ -353,18 +372,38 @@ impl Node {
         Agreements { all, needed }
     }
 
+    /// Returns whether this node may thaw groups, although a change keeps it from starting any.
+    pub(super) fn thaws_before_switch(&self) -> bool {
+        let note = self.profile.note;
+        self.profile.may_thaw && note.is_some_and(|note| note.stage == Stage::Agreed)
+    }
+
+    /// Lets the switch proceed once it awaits nothing else, and this node's groups are running. A
+    /// group that is frozen at the switch stays so until the change ends.
+    fn stop_thawing_if_ready(&mut self, now: Instant, change: ProfileChange) {
+        if self.profile.may_thaw && self.is_unanimous(&self.agreements(now, change)) {
+            let since = *self.profile.awaits_thaws_since.get_or_insert(now);
+            self.profile.may_thaw = now < since + THAW_WAIT && self.runner.awaits_thaw(now);
+        }
+    }
+
+    fn is_unanimous(&self, agreements: &Agreements) -> bool {
+        self.remaining_nodes().contains(&self.me)
+            && (agreements.missing().next().is_none() || !self.obeys(Guard::AllAgreeFirst))
+            && !(agreements.has_cached_eviction() && self.obeys(Guard::EvictionIsWrittenBack))
+    }
+
     fn switch_if_agreed(&mut self, now: Instant, change: ProfileChange) {
         let ProfileState { note, stored, .. } = self.profile;
         if note != stored || note.is_none_or(|note| note.stage != Stage::Agreed) {
             return;
         }
         let agreements = self.agreements(now, change);
-        let is_unanimous = self.remaining_nodes().contains(&self.me)
-            && (agreements.missing().next().is_none() || !self.obeys(Guard::AllAgreeFirst))
-            && !(agreements.has_cached_eviction() && self.obeys(Guard::EvictionIsWrittenBack));
-        if !is_unanimous && !agreements.has_a_switch() {
+        let is_ready = self.is_unanimous(&agreements) && agreements.thawing().next().is_none();
+        if !is_ready && !agreements.has_a_switch() {
             return;
         }
+        self.profile.may_thaw = false;
         if self.membership.lease().runs(now) && self.obeys(Guard::LeaseIsExtended) {
             self.profile.extended_until = now + EXTENSION;
         }
@@ -404,6 +443,12 @@ impl Agreements {
     fn missing(&self) -> impl Iterator<Item = NodeNumber> {
         let needed = self.needed.iter().copied();
         needed.filter(|node| !self.all.contains_key(node))
+    }
+
+    /// Returns the nodes that may still thaw groups.
+    fn thawing(&self) -> impl Iterator<Item = NodeNumber> {
+        let thawing = self.all.iter().filter(|(_, one)| one.may_thaw);
+        thawing.map(|(node, _)| *node)
     }
 
     /// Returns the nodes that are not known to run the new times.

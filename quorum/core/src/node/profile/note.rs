@@ -99,4 +99,8 @@ pub(super) struct Announcement {
     /// Whether the sender has seen an eviction that the disk may not have written back.
     #[n(3)]
     pub(super) has_cached_eviction: bool,
+    /// Whether the sender may still thaw groups, so that no node may switch.
+    #[n(4)]
+    #[cbor(default)]
+    pub(super) may_thaw: bool,
 }

@@ -41,8 +41,9 @@ impl Node {
         let phase = match (self.open_change(), note.stage) {
             (None, _) if self.profile.awaits_restart() => Phase::Restarts(vec![self.me]),
             (None, _) => Phase::OwnLeases(self.own_leases_expire_at().saturating_since(now)),
-            (_, Stage::Agreed) if missing.is_empty() => Phase::Eviction,
-            (_, Stage::Agreed) => Phase::Agreement(missing),
+            (_, Stage::Agreed) if !missing.is_empty() => Phase::Agreement(missing),
+            (_, Stage::Agreed) if agreements.has_cached_eviction() => Phase::Eviction,
+            (_, Stage::Agreed) => Phase::Agreement(agreements.thawing().collect()),
             _ => match self.change_ends_at() {
                 Some(at) => Phase::Leases(at.saturating_since(now)),
                 None if unswitched.is_empty() => Phase::Owner,
