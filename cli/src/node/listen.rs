@@ -5,9 +5,9 @@ use quorum::service::admin::possible_name;
 use quorum::service::comms;
 use quorum::service::node::Seat;
 use quorum_core::database::Key;
-use quorum_net::listen::is_missing;
+use quorum_net::listen::{interface_addresses, is_missing};
 use quorum_resources::kinds::address::{HostAddress, on_host};
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 
 /// This node's name and listen addresses.
 #[derive(clap::Args, Clone, Debug)]
@@ -80,7 +80,9 @@ impl ListenArgs {
         inviter: &[SocketAddr],
         held: &[SocketAddr],
     ) -> Result<Vec<SocketAddr>, Failure> {
-        let shared = addresses_in_networks_of(inviter, &on_host().unwrap_or_default());
+        let (mut lasting, transient) = (on_host().unwrap_or_default(), transient_addresses());
+        lasting.retain(|one| !transient.contains(&one.address));
+        let shared = addresses_in_networks_of(inviter, &lasting);
         if self.has_addresses() || shared.len() < 2 {
             return self.host_addresses(held);
         }
@@ -181,13 +183,8 @@ pub(crate) fn require_own_address(seat: &Seat) -> Result<(), Failure> {
 
 /// Returns the most similar of the host's addresses for each lost one, with the same port.
 fn likely_replacements(lost: &[SocketAddr], mut present: Vec<IpAddr>) -> Vec<String> {
-    let bits = |ip: IpAddr| match ip {
-        IpAddr::V4(ip) => ip.to_ipv6_mapped().to_bits(),
-        IpAddr::V6(ip) => ip.to_bits(),
-    };
     let replacements = lost.iter().filter_map(|old| {
-        let distance = |ip: &IpAddr| bits(*ip) ^ bits(old.ip());
-        let new = present.iter().copied().min_by_key(distance)?;
+        let new = most_similar(old.ip(), &present)?;
         present.retain(|ip| *ip != new);
         Some(if old.port() == comms::PORT {
             new.to_string()
@@ -196,6 +193,17 @@ fn likely_replacements(lost: &[SocketAddr], mut present: Vec<IpAddr>) -> Vec<Str
         })
     });
     replacements.collect()
+}
+
+fn most_similar(wanted: IpAddr, candidates: &[IpAddr]) -> Option<IpAddr> {
+    let bits = |ip: IpAddr| match ip {
+        IpAddr::V4(ip) => ip.to_ipv6_mapped().to_bits(),
+        IpAddr::V6(ip) => ip.to_bits(),
+    };
+    candidates
+        .iter()
+        .copied()
+        .min_by_key(|ip| bits(*ip) ^ bits(wanted))
 }
 
 /// Checks that a service can listen on `addresses`. Each address needs two ports: the given port
@@ -217,7 +225,12 @@ pub(crate) fn check_can_listen<'a>(
         })?;
         for port in [address.port(), next] {
             // Close the socket immediately, because the service binds the port itself.
-            UdpSocket::bind((address.ip(), port)).map_err(|why| {
+            let bound = if is_missing(*address) {
+                Err(nix::errno::Errno::EADDRNOTAVAIL.into())
+            } else {
+                UdpSocket::bind((address.ip(), port))
+            };
+            bound.map_err(|why| {
                 let message = format!("cannot listen on {}, UDP port {port}: {why}", address.ip());
                 let next = "specify a local address and the first of two consecutive free ports: --address 10.0.0.1:3343";
                 Failure::new(Exit::CannotOpen, message, next)
@@ -236,22 +249,41 @@ fn outgoing_address() -> Option<IpAddr> {
         (!own.is_unspecified() && !own.is_loopback()).then_some(own)
     };
     // These are documentation addresses. The kernel only looks up the route to them.
-    any("0.0.0.0:0", "192.0.2.1:9").or_else(|| any("[::]:0", "[2001:db8::1]:9"))
+    let source = any("0.0.0.0:0", "192.0.2.1:9").or_else(|| any("[::]:0", "[2001:db8::1]:9"))?;
+    // The kernel prefers a temporary IPv6 address, which has a permanent one in its network.
+    if transient_addresses().contains(&source) {
+        return most_similar(source, &host_addresses());
+    }
+    Some(source)
 }
 
-/// Returns this host's addresses, except loopback and link-local ones.
+/// Returns this host's addresses, except loopback, link-local and transient ones.
 fn host_addresses() -> Vec<IpAddr> {
-    let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
-    let addresses = interfaces.filter_map(|interface| {
-        let address = interface.address?;
-        let v4 = address.as_sockaddr_in().map(|one| IpAddr::V4(one.ip()));
-        v4.or_else(|| address.as_sockaddr_in6().map(|one| IpAddr::V6(one.ip())))
-    });
+    let transient = transient_addresses();
+    let addresses = interface_addresses().unwrap_or_default().into_iter();
+    let addresses = addresses.filter(|address| !transient.contains(address));
     let is_local = |address: &IpAddr| match address {
         IpAddr::V4(address) => address.is_loopback() || address.is_link_local(),
         IpAddr::V6(address) => address.is_loopback() || address.is_unicast_link_local(),
     };
     addresses.filter(|address| !is_local(address)).collect()
+}
+
+/// Returns the temporary and the deprecated IPv6 addresses, which this host will lose.
+fn transient_addresses() -> Vec<IpAddr> {
+    // The file is missing on a host without IPv6.
+    let table = std::fs::read_to_string("/proc/net/if_inet6").unwrap_or_default();
+    table.lines().filter_map(transient_address).collect()
+}
+
+/// Parses a line of `/proc/net/if_inet6`: address, interface, prefix length, scope and flags.
+fn transient_address(line: &str) -> Option<IpAddr> {
+    const TEMPORARY_OR_DEPRECATED: u128 = 0x01 | 0x20;
+    let mut numbers = line
+        .split_whitespace()
+        .map(|one| u128::from_str_radix(one, 16).ok());
+    let (address, flags) = (numbers.next()??, numbers.nth(3)??);
+    (flags & TEMPORARY_OR_DEPRECATED != 0).then(|| Ipv6Addr::from_bits(address).into())
 }
 
 /// Returns this host's only address, for use when the host has no default route. Fails unless there
@@ -277,7 +309,21 @@ fn sole_address(addresses: &[IpAddr]) -> Result<IpAddr, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use super::{HostAddress, addresses_in_networks_of, format_addresses};
+    use super::{HostAddress, addresses_in_networks_of, format_addresses, transient_address};
+
+    #[test]
+    fn temporary_and_deprecated_addresses_are_transient() {
+        let with_flags = |flags| {
+            transient_address(&format!(
+                "20010db8000000000000000000000005 02 40 00 {flags}  eth0"
+            ))
+        };
+        let address = "2001:db8::5".parse().ok();
+        assert_eq!(
+            ["01", "a0", "80", "00"].map(with_flags),
+            [address, address, None, None]
+        );
+    }
 
     #[test]
     fn a_joiner_takes_one_address_in_each_network_of_its_inviter() {

@@ -61,7 +61,7 @@ pub(crate) fn membership_state(
     let mut exit = ServiceExit::watch(host);
     // The service leaves by itself if another node destroys the cluster.
     let has_just_left = || matches!(Seat::read(&places.state), Ok(None));
-    if !service::is_running(host) {
+    if !service::check_running(host)? {
         if has_just_left() {
             exit.wait(host);
             return Ok(MembershipState::Removed(former));
@@ -191,7 +191,7 @@ impl FormerCluster {
 /// that record.
 pub(crate) fn take_new_seat(host: &Host, reseat: &Reseat) -> Result<(), Failure> {
     let state = host.places().state;
-    if service::is_running(host) {
+    if service::check_running(host)? {
         host.ask(reseat, QUERY_TIMEOUT)?;
         wait_for_restart(host, &reseat.seat);
         // If the restart failed, this call reports why.

@@ -1,10 +1,11 @@
 //! Starts this machine's service, through systemd or directly.
 
 use super::listen::require_own_address;
-use crate::client::host::{Host, NO_CLUSTER_ADVICE, NO_CLUSTER_MESSAGE};
+use crate::client::host::{Host, NO_CLUSTER_ADVICE, NO_CLUSTER_MESSAGE, QUERY_TIMEOUT};
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::ERROR_LABEL;
 use quorum::service::node::Seat;
+use quorum::service::requests::GetStatus;
 use quorum_arbiter::internal::process_name::own_program;
 use quorum_arbiter::keeper::pre_exec::{begin_session, withhold_inherited_descriptors};
 use scsi::internal::files::{Readers, append_for, create_dirs};
@@ -21,7 +22,7 @@ const SERVICE_LOG_FILE: &str = "service.log";
 
 /// Ensures that this host's service runs, now and after the next boot.
 pub(crate) fn ensure_service_running(host: &Host) -> Result<(), Failure> {
-    if is_running(host) {
+    if check_running(host)? {
         return Ok(());
     }
     // Report these problems here, because the service would only write them to its log.
@@ -78,6 +79,22 @@ pub(crate) fn ensure_service_running(host: &Host) -> Result<(), Failure> {
 /// Returns whether the service responds.
 pub(crate) fn is_running(host: &Host) -> bool {
     host.status().is_ok()
+}
+
+/// Returns whether the service responds, before a step that needs it to be gone otherwise. Fails
+/// if its process accepts a connection and stays silent, because that process still has its files.
+pub(crate) fn check_running(host: &Host) -> Result<bool, Failure> {
+    let asked = Instant::now();
+    let reply = host.client().ask(&GetStatus {}, QUERY_TIMEOUT);
+    // A service that is exiting breaks the connection at once.
+    if reply.is_err() && asked.elapsed() >= QUERY_TIMEOUT {
+        return Err(Failure::new(
+            Exit::TimedOut,
+            "this node's service exists, but is not responding",
+            "end it, for example with systemctl restart qctl, then try again",
+        ));
+    }
+    Ok(reply.is_ok())
 }
 
 fn enable_service() -> io::Result<()> {

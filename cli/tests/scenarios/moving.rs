@@ -4,6 +4,9 @@
 use crate::fixtures::witness::{hosted_disks, join_witness, two_nodes, wait_for_voters};
 use crate::namespace::{run_in_namespace, shell};
 use crate::world::{World, until, use_default_profile};
+use nix::sys::signal::{Signal, kill};
+use qctl_toolkit::common::exit::Exit;
+use quorum::service::node::Seat;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -219,5 +222,29 @@ fn a_stopped_witness_joins_again_without_one_of_its_addresses() {
         world.kill_host("c");
         shell("ip address del 192.0.2.3/32 dev lo");
         join(&[]).done();
+    });
+}
+
+#[test]
+fn a_new_address_is_refused_while_the_service_hangs() {
+    let world = World::cluster(&["a"]);
+    let seat = || Seat::read(&world.file("a/state")).unwrap();
+    let (before, service) = (seat(), world.service("a").unwrap());
+    kill(service, Signal::SIGSTOP).unwrap();
+    let line = format!("cluster start --address {}", new_address(&world, "a"));
+    let refused = world.run_line("a", &line);
+    kill(service, Signal::SIGCONT).unwrap();
+    refused.refused(Exit::TimedOut.code().into(), "is not responding");
+    assert!(seat() == before);
+}
+
+#[test]
+fn a_missing_address_is_refused_although_it_can_be_bound() {
+    let test = "moving::a_missing_address_is_refused_although_it_can_be_bound";
+    run_in_namespace(test, || {
+        shell("ip link set lo up; echo 1 >/proc/sys/net/ipv4/ip_nonlocal_bind");
+        let world = World::cluster(&["a"]);
+        let joined = world.join_at("b", "b", &world.invite("a", &[]), "10.9.9.9");
+        joined.refused(Exit::CannotOpen.code().into(), "cannot listen on 10.9.9.9");
     });
 }

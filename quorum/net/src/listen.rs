@@ -4,15 +4,37 @@
 //! socket works as soon as the address appears.
 
 use crate::comms::CommsError;
+use nix::ifaddrs::getifaddrs;
 use socket2::{Domain, Socket, Type};
 use std::io;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 
-/// Returns whether no interface of this host has the address.
+/// Returns whether no interface of this host has the address, or it is not usable yet.
 #[must_use]
 pub fn is_missing(mut address: SocketAddr) -> bool {
     address.set_port(0);
-    UdpSocket::bind(address).is_err_and(|why| why.kind() == io::ErrorKind::AddrNotAvailable)
+    is_foreign(address.ip())
+        || UdpSocket::bind(address).is_err_and(|why| why.kind() == io::ErrorKind::AddrNotAvailable)
+}
+
+/// Returns whether the address is known to be on no interface. Binding it shows nothing, because
+/// `ip_nonlocal_bind` permits any address.
+fn is_foreign(address: IpAddr) -> bool {
+    let is_own = address.is_loopback() || address.is_unspecified();
+    !is_own && interface_addresses().is_ok_and(|all| !all.contains(&address))
+}
+
+/// Lists the addresses of this host's interfaces.
+///
+/// # Errors
+/// Fails if the kernel does not list them.
+pub fn interface_addresses() -> io::Result<Vec<IpAddr>> {
+    let addresses = getifaddrs()?.filter_map(|interface| {
+        let address = interface.address?;
+        let v4 = address.as_sockaddr_in().map(|one| IpAddr::V4(one.ip()));
+        v4.or_else(|| address.as_sockaddr_in6().map(|one| IpAddr::V6(one.ip())))
+    });
+    Ok(addresses.collect())
 }
 
 /// Binds a socket to each address. Fails if this host has none of them.
