@@ -278,6 +278,8 @@ impl Server {
             // systemd ignores a descriptor that it already has.
             systemd::store_descriptor(&device.file)?;
             self.sleep_inhibitor = systemd::inhibit_sleep().ok();
+            // systemd may be slow. If this fails, `cluster check` reports the setting.
+            let _detached = std::thread::Builder::new().spawn(systemd::disable_reboot_watchdog);
         }
         // With entries, an earlier keeper has set the timeout. Setting it again would be a pet.
         if self.shared.machine().is_empty() {

@@ -1,7 +1,8 @@
-//! The watchdog keeper's use of systemd: its unit, the descriptor store and the sleep inhibitor.
+//! The watchdog keeper's use of systemd: its unit, the descriptor store, and what could delay a reset.
 
 use nix::sys::socket::{ControlMessage, MsgFlags, UnixAddr, sendmsg};
 use quorum_arbiter::keeper::SpawnedChild;
+use scsi::internal::files::{create_dirs, write_public};
 use std::fs::File;
 use std::io::{self, IoSlice, PipeWriter};
 use std::os::fd::AsRawFd;
@@ -74,6 +75,23 @@ pub(super) fn inhibit_sleep() -> io::Result<PipeWriter> {
     let mut child = SpawnedChild::start(command.env_remove("NOTIFY_SOCKET").stdin(reader))?;
     std::thread::Builder::new().spawn(move || child.wait())?;
     Ok(writer)
+}
+
+/// Keeps systemd from taking over the watchdog at a reboot, until the next boot. It would raise the
+/// timeout to minutes, which is longer than the other nodes wait.
+pub(super) fn disable_reboot_watchdog() -> io::Result<()> {
+    if !has_reboot_watchdog() {
+        return Ok(());
+    }
+    let directory = Path::new("/run/systemd/system.conf.d");
+    create_dirs(directory)?;
+    write_public(
+        directory.join("zz-qctl.conf"),
+        "[Manager]\nRebootWatchdogSec=off\n",
+    )?;
+    let mut reload = Command::new("systemctl");
+    reload.arg("daemon-reload").env_remove("NOTIFY_SOCKET");
+    reload.stdin(Stdio::null()).status().map(drop)
 }
 
 /// Returns whether systemd takes over the watchdog at a reboot, with its own long timeout.
