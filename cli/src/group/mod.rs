@@ -203,6 +203,10 @@ struct Create {
     /// of its servers
     #[arg(long, value_name = "PLACES")]
     unfenced_storage: Option<String>,
+    /// Use data disks that forget their reservation in a power loss, after which a lost node can
+    /// write to them
+    #[arg(long)]
+    accept_no_aptpl: bool,
     /// The memory that the group needs on a node, such as 4GiB (default: that of its virtual
     /// machine)
     #[arg(long, value_name = "SIZE")]
@@ -477,6 +481,9 @@ impl Create {
             if let Some(value) = value {
                 settings.insert(name.to_owned(), value.clone());
             }
+        }
+        if self.accept_no_aptpl {
+            settings.insert("accept_no_aptpl".to_owned(), "yes".to_owned());
         }
         normalize("groups", &mut settings)?;
         self.parts

@@ -46,6 +46,10 @@ pub(super) struct Add {
     /// Whether the node is switched on again after it has been fenced (initially: on)
     #[arg(long, value_name = "STATE", value_parser = ["on", "off"])]
     then: Option<String>,
+    /// Rely on the node's methods without a test. If one switches another machine, or reports a
+    /// suspended one as off, two nodes can write to a group's data
+    #[arg(long)]
+    trust: bool,
     #[command(flatten)]
     change: Change,
 }
@@ -79,6 +83,7 @@ impl Verb {
                 }
                 let mut request = AddPower::new(args.node, devices);
                 request.stays_off = args.then.map(|state| state == "off");
+                request.trust = args.trust;
                 args.change.submit_and_print(context, &request)
             }
             Self::List(List { node, host }) => {

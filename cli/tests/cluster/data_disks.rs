@@ -165,3 +165,36 @@ fn time_to_take_many_disks() {
         println!("{count} disks: {:?}", began.elapsed());
     }
 }
+
+#[test]
+fn a_data_disk_without_aptpl_needs_consent() {
+    unshare_mounts();
+    let world = World::cluster(&["a"]);
+    let Some(device) = loop_device(&world) else {
+        return;
+    };
+    let disk = format!("--disk={}:{}", device.0, world.file("srv").display());
+    let fence = format!("--fence={}&behaviour=tgt", lun(&world));
+    let created = world.run(
+        "a",
+        &["group", "create", "files", "--format=ext4", &disk, &fence],
+    );
+    let failure = created.document.to_string();
+    assert!(
+        created.code != 0 && failure.contains("accept_no_aptpl=yes"),
+        "{failure}"
+    );
+
+    world
+        .run_line("a", "group set files accept_no_aptpl=yes")
+        .done();
+    world.run_line("a", "group start files").done();
+    world
+        .run_line("a", "group set files accept_no_aptpl=no")
+        .done();
+    assert_eq!(
+        world.run_line("a", "status").document["groups"][0]["state"],
+        "online"
+    );
+    world.run_line("a", "group stop files").done();
+}

@@ -75,7 +75,7 @@ fn containers_that_return_with_a_fenced_node_are_stopped() {
         let plug = world.file(host).join("plug");
         fs::write(&plug, "on\n").unwrap();
         let line = format!(
-            "node power add {host} fence_file plug={} password=secret:bmc",
+            "node power add {host} --trust fence_file plug={} password=secret:bmc",
             plug.display()
         );
         world.run_line("a", &line).done();

@@ -176,6 +176,11 @@ const KEY_DESCRIPTIONS: &[(&str, &str, &str)] = &[
         "its power after it has been fenced",
         "`on`",
     ),
+    (
+        "nodes/power_trust",
+        "whether a power method is used although it is untested, or reports a suspended machine as off",
+        "`false`",
+    ),
     ("groups/description", "what the group is for", "none"),
     (
         "groups/moves_max",
@@ -196,6 +201,11 @@ const KEY_DESCRIPTIONS: &[(&str, &str, &str)] = &[
         "groups/lost_disk_s",
         "how long a node without a path to a data disk keeps the group",
         "30",
+    ),
+    (
+        "groups/accept_no_aptpl",
+        "whether it uses data disks that a power loss opens to a lost node",
+        "`false`",
     ),
     ("groups/strict", "commits always wait for a standby", "no"),
     (

@@ -9,7 +9,8 @@ use serde_json::json;
 fn a_declared_path_that_is_not_mounted_degrades_the_cluster() {
     let world = World::cluster(&["a", "b"]);
     let run = |line: &str| world.run_line("a", line);
-    run("group create mail --prefer a --unfenced-storage /mistyped -- sleep 1000").done();
+    run("group create mail --prefer a --proof lease -- sleep 1000").done();
+    run("group set mail unfenced_storage=/mistyped").done();
     let status = until("the standby to report the path", || {
         let status = run("status");
         let problems = status.document["problems"].to_string();
@@ -18,6 +19,8 @@ fn a_declared_path_that_is_not_mounted_degrades_the_cluster() {
             .then_some(status)
     });
     assert_eq!(status.code, 36);
+    assert_eq!(status.document["groups"][0]["state"], "online");
+    run("group move mail b").refused(107, "has not mounted /mistyped");
     run("group set mail unfenced_storage=").done();
     until("a healthy cluster", || {
         (run("status").code == 0).then_some(())
@@ -32,6 +35,7 @@ fn a_running_group_is_protected_only_from_its_next_assignment() {
     run("group create web -- sleep 1000").done();
     run("group set web unfenced_storage=192.0.2.1").done();
     assert!(warning().to_string().contains("not yet protected"));
+    assert_eq!(run("status").code, 36);
     run("group restart web").done();
     until("the warning to end", || warning().is_null().then_some(()));
 
@@ -94,12 +98,12 @@ fn power_fencing_replaces_the_waiver_of_a_guest_and_cannot_be_removed_from_it() 
 fn inherited_storage_is_reported_and_guarded() {
     let world = World::cluster(&["a"]);
     let run = |line: &str| world.run_line("a", line).done();
-    run("group create share --instances all --unfenced-storage /srv/nfs -- sleep 1000");
+    run("group create share --instances all --unfenced-storage 192.0.2.7 -- sleep 1000");
     run("group create db --needs-here share -- sleep 1000");
     assert_eq!(
         run("why db")["fencing"]["db"]["unfenced_storage"],
-        json!(["/srv/nfs"])
+        json!(["192.0.2.7/32"])
     );
     let record = std::fs::read_to_string(world.file("a/run/unfenced/db.json")).unwrap();
-    assert!(record.contains("/srv/nfs"), "{record}");
+    assert!(record.contains("192.0.2.7"), "{record}");
 }

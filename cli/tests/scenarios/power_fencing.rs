@@ -45,7 +45,7 @@ fn a_device_is_stored_only_if_it_works() {
     let methods = || run("node power list b").done()["nodes"][0]["methods"].clone();
     assert_eq!(methods(), json!([]));
 
-    run("group create mail --only b --unfenced-storage /srv -- sleep 600").done();
+    run("group create mail --only b --unfenced-storage 192.0.2.1 -- sleep 600").done();
     run("group create web -- sleep 600").done();
     fs::write(world.file("second"), "on\n").unwrap();
     let remarks = add(&world, &both).done()["remarks"].to_string();
@@ -101,7 +101,7 @@ fn plan_promises_no_failover_while_the_device_fails() {
     let world = cluster(&["a", "b"]);
     let run = |line: &str| world.run_line("a", line);
     add(&world, &device(&world, "plug")).done();
-    run("group create mail --prefer b --unfenced-storage 192.0.2.1 -- sleep 600").done();
+    run("group create mail --prefer b --proof auto-or-lease --unfenced-storage 192.0.2.1 -- sleep 600").done();
     let wait_for_plan = |field: &str, words: &str| {
         until(words, || {
             let plan = run("plan node-fails b").done();
@@ -149,11 +149,13 @@ fn fencing_needs_a_yes_and_a_failed_test_resumes_the_node() {
 }
 
 #[test]
-fn an_untested_method_is_used_with_a_warning() {
+fn an_untested_method_is_used_only_with_consent_and_a_warning() {
     let world = cluster(&["a", "b"]);
     let run = |line: &str| world.run_line("a", line);
-    add(&world, &device(&world, "plug")).done();
-    run("group create mail --prefer b --unfenced-storage 192.0.2.1 -- sleep 600").done();
+    run(&format!("node power add b {}", device(&world, "plug"))).done();
+    wait_for_problem(&world, "b", "is not used, because it is untested");
+    run("node set b power_trust=yes").done();
+    run("group create mail --prefer b --proof auto-or-lease --unfenced-storage 192.0.2.1 -- sleep 600").done();
     wait_for_health(&world);
     for command in ["status", "cluster check"] {
         let text = run(command).document.to_string();
@@ -250,7 +252,7 @@ fn a_group_that_awaits_a_power_off_ends_no_risk() {
     world
         .run_line(
             "a",
-            "group create mail --prefer b --unfenced-storage 192.0.2.1 -- sleep 600",
+            "group create mail --prefer b --proof auto-or-lease --unfenced-storage 192.0.2.1 -- sleep 600",
         )
         .done();
     set_password(&world, "wrong-horse");

@@ -14,8 +14,12 @@ pub enum FencingMethod {
 }
 
 impl FencingMethod {
-    /// The values of the group setting `proof`.
-    pub const SETTING_VALUES: &[&str] = &["auto", "lease", "watchdog", "power"];
+    /// The value of the group setting `proof` that is like `auto`, but accepts the risk of the lease
+    /// on a node without a device.
+    pub const AUTO_OR_LEASE: &str = "auto-or-lease";
+    /// The values of that setting.
+    pub const SETTING_VALUES: &[&str] =
+        &["auto", Self::AUTO_OR_LEASE, "lease", "watchdog", "power"];
 
     /// Returns the method's name in the setting `proof`.
     #[must_use]
@@ -27,7 +31,7 @@ impl FencingMethod {
         }
     }
 
-    /// Looks up a method by name. `auto` names none.
+    /// Looks up a method by name. The automatic choices name none.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         let mut all = [Self::Lease, Self::Watchdog, Self::Power].into_iter();

@@ -232,6 +232,7 @@ pub fn verb(words: &Words) -> Result<Verb, String> {
             node: words.at(3)?.into(),
             words: words.at(4)?.split(' ').map(str::to_owned).collect(),
             stays_off: words.option("then").map(|then| then == "off"),
+            trust: words.has("--trust"),
         },
         ("node", "power") if name()? == "remove" => Verb::RemovePowerMethod {
             node: words.at(3)?.into(),

@@ -188,7 +188,7 @@ class Mail(ContainerSetup):
             each.inside("/usr/local/bin/fence_lab").write_text(self.AGENT)
             each.sh("chmod 755 /usr/local/bin/fence_lab; sync -f /usr/local/bin")
         for each in self.cluster.nodes:
-            node.sh(f"qctl node power add {each.name} fence_lab plug={each.name}")
+            node.sh(f"qctl node power add {each.name} fence_lab plug={each.name} --trust")
             threading.Thread(target=self.switch, args=[each], daemon=True).start()
         Path("/etc/mail.env").write_text(f"PORT=8025\nJOURNAL={self.journal}\n")
         node.sh(f"""

@@ -25,7 +25,9 @@ pub(super) fn add_power_methods(draft: &mut Draft, cluster: &mut OfflineCluster)
         }
         match add(draft, cluster, &format!("nodes/{name}"), values) {
             Ok(()) => {
-                let text = format!("test its power device with: qctl node fence {name} --test");
+                let text = format!(
+                    "its power device is used only after this test: qctl node fence {name} --test"
+                );
                 draft.note(&name, text);
             }
             Err(reason) => {

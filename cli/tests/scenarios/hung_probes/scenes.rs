@@ -133,7 +133,7 @@ fn with_power_device() -> World {
     set_password(&world);
     run(
         &world,
-        "node power add b fence_file plug=DIR/plug password=secret:bmc",
+        "node power add b --trust fence_file plug=DIR/plug password=secret:bmc",
     );
     world
 }

@@ -65,6 +65,10 @@ pub struct AddPower {
     /// Whether to leave the node off after fencing it. If absent, the setting is kept.
     #[serde(default)]
     pub stays_off: Option<bool>,
+    /// Whether to rely on the node's methods without a test. If one switches another machine, or
+    /// reports a suspended one as off, two nodes can write to a group's data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub trust: bool,
 }
 
 impl AddPower {
@@ -74,6 +78,7 @@ impl AddPower {
             node: node.into(),
             devices,
             stays_off: None,
+            trust: false,
         }
     }
 }

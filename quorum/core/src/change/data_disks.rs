@@ -116,7 +116,14 @@ impl Validator<'_> {
         groups
             .into_iter()
             .filter(|name| has_disks(after, name) && !has_disks(self.views(), name))
-            .map(|name| Effect::Set(key(&["groups", name, "strict_disks"]), true.into()))
+            .flat_map(|name| {
+                let sound = after
+                    .cluster
+                    .has_level(Level::SEVEN)
+                    .then_some("sound_disks");
+                let marks = ["strict_disks"].into_iter().chain(sound);
+                marks.map(|mark| Effect::Set(key(&["groups", name, mark]), true.into()))
+            })
             .collect()
     }
 }

@@ -46,6 +46,7 @@ mod running_guest;
 mod secrets;
 mod topology;
 mod type_names;
+mod unfenced;
 mod validator;
 mod verb;
 mod volumes;
@@ -268,6 +269,7 @@ impl Change {
         }
         external_work::check_change(&self.verb, &scope.groups, newest.views(), after.views())?;
         volumes::check_change(&self.verb, &scope.groups, newest.views(), after.views())?;
+        unfenced::check_change(&self.verb, &scope.groups, newest.views(), after.views())?;
         type_names::check_change(&self.verb, &scope.groups, newest.views(), after.views())?;
         secrets::check_references(&effects, &after)?;
         if let Verb::AddResource { group, .. } | Verb::SetResource { group, .. } = &self.verb {
@@ -289,6 +291,7 @@ impl Change {
         effects.extend(validator.mark_new_guests(&effects));
         effects.extend(validator.unmark_narrowed(&self.verb, &effects));
         effects.extend(validator.mark_new_disk_users(&self.verb, &scope.groups, after.views()));
+        effects.extend(validator.mark_nodes_that_need_tests(&self.verb, after.views()));
         validator.apply_order(&mut effects, after.views());
         if !matches!(
             self.verb,

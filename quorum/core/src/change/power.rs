@@ -1,12 +1,12 @@
 //! Changes to a node's power devices, and an operator's requests to fence a node.
 
-use super::code;
 use super::validator::{Validated, Validator, format_name_list, refuse};
-use crate::database::Value;
+use super::{Verb, code};
+use crate::database::{Effect, Value};
 use crate::fencing::FencingWait;
 use crate::level::Level;
 use crate::power::internal::TestResult;
-use crate::power::{Demand, Device, Method, Record};
+use crate::power::{Demand, Device, Method, Power, Record};
 use crate::secret;
 use crate::views::{Edit, Form, Node, Views, key};
 
@@ -16,6 +16,7 @@ impl Validator<'_> {
         name: &str,
         words: &[String],
         stays_off: Option<bool>,
+        trust: bool,
     ) -> Validated {
         let mut methods = self.node(name)?.power.methods.clone();
         let method = Method::parse(words).map_err(|why| refuse(code::USAGE, why))?;
@@ -24,6 +25,9 @@ impl Validator<'_> {
         }
         let mut edit = self.edit();
         write_methods(&mut edit, name, &methods)?;
+        if trust {
+            edit.set(key(&["nodes", name, "power_trust"]), true);
+        }
         match stays_off {
             Some(true) => edit.set(key(&["nodes", name, "power_then"]), "off"),
             Some(false) => edit.delete(key(&["nodes", name, "power_then"])),
@@ -68,10 +72,12 @@ impl Validator<'_> {
             .methods
             .iter()
             .position(|one| power.test_result(one) == TestResult::Failed);
+        let mut methods = power.methods.iter();
+        let unused = methods.position(|one| !power.trusts_method(one));
         let method = number
             .map(|number| method_index(node, number))
             .transpose()?;
-        let method = method.or(failed).unwrap_or(0);
+        let method = method.or(failed).or(unused).unwrap_or(0);
         if power.demand.is_none() && (!self.seen.is_member(name) || power.request.is_some()) {
             let text = format!("{name} is offline, so a test would prove nothing. Start it first");
             return Err(refuse(code::REFUSED, text));
@@ -182,6 +188,9 @@ impl Validator<'_> {
             before
                 .cluster
                 .require_level(Level::THREE, "power fencing")?;
+            if new.power.is_trusted {
+                before.cluster.require_level(Level::SEVEN, "power_trust")?;
+            }
             if old.power.methods == new.power.methods {
                 continue;
             }
@@ -200,16 +209,51 @@ impl Validator<'_> {
             if !groups.is_empty() {
                 self.check_new_secrets_exist(old, new)?;
             }
-            if new.power.methods.is_empty() && !groups.is_empty() {
+            let mut methods = new.power.methods.iter();
+            let awaits_tests = self.would_be_strict(&old.power, &new.power);
+            let has_usable = methods.any(|one| !awaits_tests || new.power.doubt(one).is_none());
+            if !has_usable
+                && !groups.is_empty()
+                && (old.power.can_fence() || new.power.methods.is_empty())
+            {
                 let text = format!(
                     "these groups could not fail over without a power device for {name}: {}. \
-                     Move or stop them, or add another device first",
+                     Move or stop them, or add and test another device first",
                     format_name_list(groups)
                 );
                 return Err(refuse(code::REFUSED, text));
             }
         }
         Ok(())
+    }
+
+    /// Returns whether a node's methods need tests after a change. They do once it gets a new
+    /// method, unless that would also take a stored method away.
+    fn would_be_strict(&self, old: &Power, new: &Power) -> bool {
+        let has_new = new.methods.iter().any(|one| !old.methods.contains(one));
+        let mut kept = old.methods.iter().filter(|one| new.methods.contains(one));
+        new.is_strict
+            || self.views().cluster.has_level(Level::SEVEN)
+                && has_new
+                && kept.all(|one| new.doubt(one).is_none())
+    }
+
+    /// Marks the nodes whose methods need tests from this change on.
+    pub(super) fn mark_nodes_that_need_tests(&self, verb: &Verb, after: &Views) -> Vec<Effect> {
+        let before = self.views();
+        if matches!(verb, Verb::ImportConfig { .. }) {
+            return Vec::new();
+        }
+        let changed = after.nodes.changed_since(&before.nodes).into_iter();
+        let marks = changed.filter_map(|name| {
+            let (old, new) = (
+                &before.nodes.get(name)?.power,
+                &after.nodes.get(name)?.power,
+            );
+            (!new.is_strict && self.would_be_strict(old, new))
+                .then(|| Effect::Set(key(&["nodes", name, "power_strict"]), true.into()))
+        });
+        marks.collect()
     }
 
     fn check_new_secrets_exist(&self, old: &Node, new: &Node) -> Validated<()> {
@@ -291,6 +335,7 @@ fn write_methods(edit: &mut Edit<'_>, node: &str, methods: &[Method]) -> Validat
     if methods.is_empty() {
         edit.delete(key(&["nodes", node, "power"]));
         edit.delete(key(&["nodes", node, "power_then"]));
+        edit.delete(key(&["nodes", node, "power_trust"]));
         return Ok(());
     }
     let entries = Value::List(methods.iter().map(Method::to_string).collect());

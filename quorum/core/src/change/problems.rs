@@ -255,6 +255,15 @@ impl Findings<'_> {
         {
             self.report(refusal.code, refusal.text);
         }
+        let consents = [
+            (group.disks.accepts_no_aptpl, "accept_no_aptpl"),
+            (group.may_fall_back_to_lease, "proof=auto-or-lease"),
+        ];
+        for (is_given, setting) in consents {
+            if is_given && let Err(refusal) = views.cluster.require_level(Level::SEVEN, setting) {
+                self.report(refusal.code, refusal.text);
+            }
+        }
         if let Some(setting) = group.patience.first_setting()
             && let Err(refusal) = views.cluster.require_level(Level::FOUR, setting)
         {

@@ -608,6 +608,10 @@ pub enum Verb {
         /// Whether the node is left off after fencing, or `None` to keep that setting.
         #[n(2)]
         stays_off: Option<bool>,
+        /// Whether the node's methods are used without a test. Needs level 7.
+        #[n(3)]
+        #[cbor(default)]
+        trust: bool,
     },
     /// Removes a way to switch a node off.
     #[n(190)]

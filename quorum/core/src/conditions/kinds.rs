@@ -186,7 +186,7 @@ kinds! {
     }
     "fencing" {
         FencingMissing "fencing-missing" Takeover Degraded
-            "Every group has the watchdog or power device that it requires."
+            "Every group with unfenced storage has a watchdog or power device, or accepts the lease."
         MountMissing "mount-missing" Takeover Degraded
             "Unfenced storage is mounted on every node that may need it."
         GateClosed "gate-closed" Takeover Degraded

@@ -34,6 +34,21 @@ impl Policy {
             _ => Self::Degrade,
         }
     }
+
+    /// Returns the policy for a disk that can be reserved, but has a defect that may let a lost
+    /// node write. Below level 7, the cluster cannot record the operator's choice.
+    #[must_use]
+    pub fn for_defect(views: &Views, group: &Group, is_missing_aptpl: bool) -> Self {
+        if is_missing_aptpl && group.disks.accepts_no_aptpl
+            || !views.cluster.has_level(Level::SEVEN)
+        {
+            Self::Accept
+        } else if group.disks.refuses_defects {
+            Self::Refuse
+        } else {
+            Self::Degrade
+        }
+    }
 }
 
 impl Record {

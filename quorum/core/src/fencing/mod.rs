@@ -49,6 +49,16 @@ impl Group {
         }
     }
 
+    /// Returns the value of the setting `proof`.
+    #[must_use]
+    pub const fn proof_setting(&self) -> &'static str {
+        match self.fencing_method {
+            Some(method) => method.name(),
+            None if self.may_fall_back_to_lease => FencingMethod::AUTO_OR_LEASE,
+            None => "auto",
+        }
+    }
+
     fn needs_fencing(&self, views: &Views) -> bool {
         // An older node would install no gate for inherited storage.
         if views.cluster.has_level(Level::FOUR) {

@@ -61,6 +61,8 @@ pub enum Obstacle {
     NoDisk,
     /// The group's newest followed files are not stored. The fields are their node and the reason.
     UnstoredFiles(String, String),
+    /// Nothing is mounted at this path of the group's `unfenced_storage`.
+    MountMissing(String),
 }
 
 /// Formats the rest of a sentence that begins with the node's name.
@@ -86,6 +88,7 @@ impl fmt::Display for Obstacle {
             Self::UnstoredFiles(node, why) => {
                 write!(f, "lacks the files that {node} could not store: {why}")
             }
+            Self::MountMissing(path) => write!(f, "has not mounted {path}"),
             Self::NotAllowed => f.write_str("is not one of the group's allowed nodes"),
             Self::TypeMissing(kind) => write!(f, "lacks the prerequisites for {kind}"),
             Self::DiskIsWith(owner) => {
@@ -239,7 +242,8 @@ impl<'a> Board<'a> {
         let unable = unable.filter(|_| self.is_enabled(Guard::UnableGetsNone));
         let unable = unable.map(|why| Obstacle::Unable(why.clone()));
         let why = self.network_obstacle(group, name).or(unable);
-        why.or_else(|| self.data_disk_obstacle(group, node))
+        why.or_else(|| self.mount_obstacle(group, name))
+            .or_else(|| self.data_disk_obstacle(group, node))
             .or_else(|| self.files_obstacle(group, node))
             .or_else(|| self.capacity_obstacle(group, node))
     }
@@ -354,7 +358,6 @@ impl<'a> Board<'a> {
             Rank::without_penalties(group, node, self.origin_number(group), fullness, others);
         let (separated, cramped) = self.colocation_penalty(group, node);
         Rank {
-            lacks_mount: self.lacks_mount(group, node),
             failed: self.has_failed_on(group, node) && self.is_enabled(Guard::FailedThereLast),
             doubtful_instance: self.has_doubtful_instance(group, node),
             lacks_replies: self.lacks_replies(group, node),
@@ -442,7 +445,6 @@ pub(super) const QUARANTINE_DURATION: Duration = Duration::from_hours(2);
 
 #[derive(PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(super) struct Rank {
-    lacks_mount: bool,
     failed: bool,
     doubtful_instance: bool,
     lacks_replies: bool,

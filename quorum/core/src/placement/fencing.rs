@@ -3,7 +3,8 @@
 use super::board::{Board, OrderBuilder};
 use super::{Clock, Facts, Gap, Guards, NodeFacts, Obstacle, Wait};
 use crate::database::Database;
-use crate::fencing::{FencingWait, UnfencedStorage, capabilities};
+use crate::fencing::internal::host_mounts;
+use crate::fencing::{FencingWait, capabilities};
 use crate::power::internal::TestResult;
 use crate::power::{Device, Method};
 use crate::views::{Group, Node, Views};
@@ -72,7 +73,8 @@ impl Facts<'_> {
             let fails = |device: &Device| {
                 !from.faults.gaps.is_empty() && from.has_gap(&Gap::PowerDevice(device.id()))
             };
-            node.power.test_result(method) != TestResult::Failed
+            node.power.trusts_method(method)
+                && node.power.test_result(method) != TestResult::Failed
                 && !method.devices.iter().any(fails)
         };
         let methods = &node.power.methods;
@@ -131,16 +133,14 @@ impl Board<'_> {
         lacking.map(Obstacle::LacksFencing)
     }
 
-    /// Returns whether `node` reports that a declared path of the group is not mounted. The group
-    /// would write to the local root file system there.
-    pub(super) fn lacks_mount(&self, group: &Group, node: &Node) -> bool {
-        group.declared_storage.iter().any(|storage| {
-            let UnfencedStorage::Path(path) = storage else {
-                return false;
-            };
-            let observed = self.seen.nodes.get(&node.name);
-            observed.is_some_and(|node| node.lacks_mount(path))
-        })
+    /// Returns an obstacle if `node` reports that a declared path of the group is not mounted. The
+    /// group's current node is exempt, so that no report stops a running group.
+    pub(super) fn mount_obstacle(&self, group: &Group, node: &str) -> Option<Obstacle> {
+        let observed = self.seen.nodes.get(node);
+        let observed = observed.filter(|_| group.node() != Some(node))?;
+        let mut paths = host_mounts(self.views, group).into_iter();
+        let missing = paths.find(|path| observed.lacks_mount(path))?;
+        Some(Obstacle::MountMissing(missing.to_owned()))
     }
 
     /// Records the wait of a new assignment to the node `to`.

@@ -11,6 +11,7 @@
 //!   once during that time.
 //! * The only evidence is a `status` of "off" from every device of one method, asked under that
 //!   same request, or an operator's word.
+//! * From level 7 on, a new method is used only after a test, or with the operator's consent.
 //! * A request outlasts its last `off` by a minute, so that a delayed command hits an idle node.
 //! * From level 4 on, each `off` is logged first, and followed until the node is confirmed as off
 //!   or `on` has undone it. An `off` that may have hit another machine proves nothing.
@@ -34,7 +35,7 @@ pub mod internal;
 mod record;
 
 pub(crate) use crate::views::power::SentOff;
-pub use crate::views::power::{Confirmation, Demand, Device, FencingRequest, Method, Power};
+pub use crate::views::power::{Confirmation, Demand, Device, Doubt, FencingRequest, Method, Power};
 pub(crate) use agents::Agents;
 pub use agents::{Action, AgentResult, AgentRun, PowerEvent, PowerOutput};
 pub use attempt::HEARTBEAT_WAIT;

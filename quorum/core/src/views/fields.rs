@@ -201,6 +201,8 @@ pub(super) const NODE_FIELDS: &[Field] = &[
     cluster_set_field("hiccups", Form::Texts),
     command_set_field("power", Form::PowerMethods),
     setting_field("power_then", Form::Word(&["on", "off"])),
+    setting_field("power_trust", Form::Flag),
+    cluster_set_field("power_strict", Form::Flag),
     cluster_set_field("power_distrusted", Form::Texts),
     cluster_set_field("power_passed", Form::Texts),
     cluster_set_field("power_failed", Form::Texts),
@@ -315,7 +317,9 @@ pub(super) const GROUP_FIELDS: &[Field] = &[
     setting_field("unfenced_storage", Form::Storage),
     setting_field("lost_disk_s", Form::Number(1, SECONDS_PER_DAY)),
     cluster_set_field("narrowed", Form::Flag),
+    setting_field("accept_no_aptpl", Form::Flag),
     cluster_set_field("strict_disks", Form::Flag),
+    cluster_set_field("sound_disks", Form::Flag),
     cluster_set_field("disk_fault", Form::Text(TEXT_BYTES_MAX)),
     cluster_set_field("disk_fault_in", Form::Position),
     cluster_set_field(

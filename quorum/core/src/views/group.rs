@@ -76,6 +76,8 @@ pub struct Group {
     /// The fencing method that the operator has set, or `None` to choose one for each assignment.
     #[doc(hidden)]
     pub fencing_method: Option<FencingMethod>,
+    /// Whether the operator accepts that the automatic choice can be the lease.
+    pub(crate) may_fall_back_to_lease: bool,
     /// The unfenced storage that the operator has declared.
     pub(crate) declared_storage: Vec<UnfencedStorage>,
     pub(crate) disks: GroupDisks,
@@ -246,10 +248,14 @@ impl Group {
             fencing_method: read
                 .text("proof")?
                 .and_then(|name| FencingMethod::named(&name)),
+            may_fall_back_to_lease: read.text("proof")?.as_deref()
+                == Some(FencingMethod::AUTO_OR_LEASE),
             declared_storage: read.parsed_list("unfenced_storage")?,
             foreign: read.decoded(super::foreign_guests::FIELD)?.map(Box::new),
             disks: GroupDisks {
                 is_strict: read.flag("strict_disks")?,
+                refuses_defects: read.flag("sound_disks")?,
+                accepts_no_aptpl: read.flag("accept_no_aptpl")?,
                 lost_disk_s: read.optional_number("lost_disk_s")?,
                 fault: read
                     .position("disk_fault_in")?

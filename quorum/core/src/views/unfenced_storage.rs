@@ -69,6 +69,16 @@ impl Group {
         resources.any(|resource| self.unfenced_storage_of(resource).as_ref() == Some(storage))
     }
 
+    /// Returns whether the group has unfenced storage whose risk no parameter such as `fence=none`
+    /// has accepted.
+    pub(crate) fn has_unwaived_storage(&self) -> bool {
+        let is_unwaived = |one: &Resource| {
+            TypeFacts::of(without_stray_suffix(&one.kind)).fencing == Fencing::Missing
+                && self.unfenced_storage_of(one).is_some()
+        };
+        !self.declared_storage.is_empty() || self.resources.values().any(is_unwaived)
+    }
+
     fn unfenced_storage_of(&self, resource: &Resource) -> Option<UnfencedStorage> {
         let facts = TypeFacts::of(without_stray_suffix(&resource.kind));
         if !facts.is_unfenced(&resource.parameters) && !resource.is_host_fenced {
@@ -92,17 +102,11 @@ impl Group {
     /// one of the group's `filesystem` resources, which has its own fencing.
     fn mounts_no_new_storage(&self, resource: &Resource) -> bool {
         let value = |name| resource.parameters.get(name).map_or("", String::as_str);
-        let source = Path::new(value("device"));
+        let source = value("device");
         let is_bind = value("options").split(',').any(|option| option == "bind");
-        let contains_source = |other: &Resource| match TypeFacts::of(&other.kind).claims {
-            [Claim::MountPoint(name)] => other
-                .parameters
-                .get(*name)
-                .is_some_and(|at| source.starts_with(at)),
-            _ => false,
-        };
         if is_bind {
-            source.iter().all(|part| part != "..") && self.resources.values().any(contains_source)
+            Path::new(source).iter().all(|part| part != "..")
+                && self.resources.values().any(|one| one.mounts_above(source))
         } else {
             ["tmpfs", "ramfs"].contains(&value("fstype"))
         }
@@ -115,6 +119,17 @@ impl Group {
         let mirrors = resources.filter(|one| TypeFacts::of(&one.kind).is_mirrored());
         let mut minors = mirrors.filter_map(|mirror| mirror.parameters.get("minor"));
         minors.any(|minor| device.strip_prefix("/dev/drbd") == Some(minor))
+    }
+}
+
+impl Resource {
+    /// Returns whether `path` lies in a file system that this resource mounts.
+    pub(crate) fn mounts_above(&self, path: &str) -> bool {
+        let [Claim::MountPoint(name)] = TypeFacts::of(&self.kind).claims else {
+            return false;
+        };
+        let at = self.parameters.get(*name);
+        at.is_some_and(|at| Path::new(path).starts_with(at))
     }
 }
 

@@ -17,6 +17,7 @@ pub(crate) fn add(
         node,
         devices,
         stays_off,
+        trust,
         ..
     }: AddPower,
 ) -> ParsedChange {
@@ -39,6 +40,7 @@ pub(crate) fn add(
             node,
             words,
             stays_off,
+            trust,
         },
         None,
     ))

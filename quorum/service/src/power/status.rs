@@ -14,7 +14,7 @@ use quorum_core::node::internal::Reporting;
 use quorum_core::placement::Gap;
 use quorum_core::placement::internal::Facts;
 use quorum_core::power::internal::{TestResult, fault_subject, method_id, test_result};
-use quorum_core::power::{Device, Method};
+use quorum_core::power::{Device, Doubt, Method};
 use quorum_core::views::{Node, Views};
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ pub(crate) fn gaps(cx: &Context) -> impl Iterator<Item = (Gap, String)> {
 
 pub(crate) fn conditions(views: &Views, seen: &Facts<'_>) -> impl Iterator<Item = Condition> {
     views.nodes.values().flat_map(|node| {
-        let faults = faults_of(node, seen).into_iter();
+        let faults = faults_of(views, node, seen).into_iter();
         faults.map(|details| details.about(&node.name))
     })
 }
@@ -65,7 +65,7 @@ pub(super) fn obstacle<'a>(node: &str, seen: &'a Facts<'_>) -> Option<&'a str> {
         .next()
 }
 
-fn faults_of(node: &Node, seen: &Facts<'_>) -> Vec<NodeDetails> {
+fn faults_of(views: &Views, node: &Node, seen: &Facts<'_>) -> Vec<NodeDetails> {
     let (power, mut faults) = (&node.power, Vec::new());
     if power.is_confirmed_off() {
         faults.push(NodeDetails::Fenced);
@@ -75,8 +75,19 @@ fn faults_of(node: &Node, seen: &Facts<'_>) -> Vec<NodeDetails> {
         faults.push(NodeDetails::FencingRequested);
     }
     for (method, settings) in (1..).zip(&power.methods) {
-        if power.trusts_method(settings) && test_result(power, settings) == TestResult::Failed {
-            faults.push(NodeDetails::PowerTestFailed { method });
+        // A distrusted device has a fault of its own, below.
+        if power.trusts_devices_of(settings) {
+            if test_result(power, settings) == TestResult::Failed {
+                faults.push(NodeDetails::PowerTestFailed { method });
+            } else if let Some(doubt) = power.doubt(settings)
+                && views.cluster.has_level(Level::SEVEN)
+            {
+                faults.push(NodeDetails::PowerUnproven {
+                    method,
+                    is_used: power.trusts_method(settings),
+                    needs_test: doubt == Doubt::NoTest,
+                });
+            }
         }
         if settings.devices.len() > 1 {
             let feeds = reporters(seen, &Gap::PowerDevice(method_id(settings))).into_keys();
@@ -120,12 +131,17 @@ fn reporters<'a>(seen: &'a Facts<'_>, wanted: &Gap) -> BTreeMap<&'a str, Vec<&'a
 pub(crate) fn show(cx: &Context, ask: Ask) {
     let (snapshot, at) = (cx.node.take_snapshot(), now());
     ask.reply.answer_in_background(move || {
-        let (nodes, seen) = (snapshot.views().nodes.values(), snapshot.facts(at));
-        nodes.map(|node| document(node, &seen)).collect::<Vec<_>>()
+        let (views, seen) = (snapshot.views(), snapshot.facts(at));
+        Vec::from_iter(
+            views
+                .nodes
+                .values()
+                .map(|node| document(views, node, &seen)),
+        )
     });
 }
 
-fn document(node: &Node, seen: &Facts<'_>) -> NodePower {
+fn document(views: &Views, node: &Node, seen: &Facts<'_>) -> NodePower {
     let device = |one: &Device| PowerDevice::new(&one.agent, one.parameters.clone());
     let method = |one: &Method| one.devices.iter().map(device).collect();
     let test = |one: &Method| match test_result(&node.power, one) {
@@ -139,7 +155,7 @@ fn document(node: &Node, seen: &Facts<'_>) -> NodePower {
         stays_off: node.power.stays_off,
         request_open: node.power.request.is_some(),
         confirmed_off: node.power.is_confirmed_off(),
-        problems: faults_of(node, seen)
+        problems: faults_of(views, node, seen)
             .iter()
             .map(|one| one.text(&node.name))
             .collect(),

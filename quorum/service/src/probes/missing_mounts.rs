@@ -1,21 +1,20 @@
 //! Reports declared storage that is not mounted on a node, before a failover needs it.
 //!
-//! A group would otherwise start on an empty mount point. A mistyped path would leave the real
-//! mount without a gate.
+//! The planner then gives the group to another node. A report can be outdated, so each start checks
+//! the paths again.
 
 use crate::base::Context;
 use crate::base::conditions::{Condition, NodeDetails};
 use crate::base::evidence::{Evidence, ProbeThread};
 use crate::base::schedule::Wait;
 use quorum_core::Instant;
-use quorum_core::fencing::UnfencedStorage;
+use quorum_core::fencing::internal::host_mounts;
 use quorum_core::internal::Probe;
 use quorum_core::placement::Gap;
 use quorum_core::placement::internal::Facts;
-use quorum_core::views::{Group, Subset, Views};
+use quorum_core::views::{Subset, Views};
 use quorum_resources::unfenced::local_paths;
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -73,22 +72,9 @@ fn required_paths(views: &Views, node: &String) -> BTreeSet<String> {
     views
         .groups_in(Subset::WithDeclaredStorage)
         .filter(|group| group.wanted && (group.only.is_empty() || group.only.contains(node)))
-        .flat_map(paths_mounted_by_host)
+        .flat_map(|group| host_mounts(views, group))
+        .map(str::to_owned)
         .collect()
-}
-
-/// Returns the group's declared paths, except those that its own resources mount.
-fn paths_mounted_by_host(group: &Group) -> Vec<String> {
-    let (mut own, mut declared) = (Vec::new(), Vec::new());
-    for storage in group.unfenced_storage() {
-        match (group.implies_storage(&storage), storage) {
-            (true, UnfencedStorage::Path(path)) => own.push(path),
-            (false, UnfencedStorage::Path(path)) => declared.push(path),
-            _ => {}
-        }
-    }
-    declared.retain(|path| !own.iter().any(|mount| Path::new(path).starts_with(mount)));
-    declared
 }
 
 pub(crate) fn conditions(seen: &Facts<'_>) -> impl Iterator<Item = Condition> {

@@ -4,9 +4,10 @@ use crate::base::conditions::{Condition, GroupDetails};
 use crate::power::status::test_warnings;
 use quorum_api::documents::GroupFencing;
 use quorum_api::extensible::Fields;
-use quorum_core::fencing::internal::all_storage;
+use quorum_core::fencing::internal::{all_storage, unaccepted_lease};
 use quorum_core::fencing::{FencingMethod, FencingWait, capabilities};
 use quorum_core::internal::tolerance;
+use quorum_core::level::Level;
 use quorum_core::node::internal::Reporting;
 use quorum_core::node::{Node, Now};
 use quorum_core::placement::internal::Facts;
@@ -83,7 +84,7 @@ fn document(
     now: Now,
     group: &Group,
 ) -> GroupFencing {
-    let setting = group.fencing_method.map_or("auto", FencingMethod::name);
+    let setting = group.proof_setting();
     let method = group.node().map(|_| group.assigned_fencing_method());
     let after = failover_time(times, node.views(), Some(group));
     let mut text = match method {
@@ -150,13 +151,16 @@ pub(crate) fn shortfall(views: &Views, group: &Group) -> Option<(String, String)
     }
 }
 
-/// Returns a condition for each group that runs without the watchdog or power device it requires.
+/// Returns a condition for each group that runs without a watchdog or power device that it should
+/// have. Below level 7 only `proof` can require one, because an upgrade waits for a healthy cluster.
 pub(super) fn conditions(views: &Views) -> impl Iterator<Item = Condition> {
-    views.groups.values().filter_map(|group| {
-        group
-            .fencing_method
-            .filter(|method| method.stops_hung_host())?;
-        let (why, remedy) = shortfall(views, group)?;
+    let is_auto_binding = views.cluster.has_level(Level::SEVEN);
+    views.groups.values().filter_map(move |group| {
+        let method = group.fencing_method;
+        if !method.map_or(is_auto_binding, FencingMethod::stops_hung_host) {
+            return None;
+        }
+        let (why, remedy) = unaccepted_lease(views, group).or_else(|| shortfall(views, group))?;
         Some(GroupDetails::FencingMissing { why, remedy }.about(&group.name))
     })
 }

@@ -38,7 +38,10 @@ impl UnfencedRun {
                     .for_each(|verb| apply_verb(&mut log, verb));
             }
             for group in GROUPS.into_iter().filter(|_| self.is_declared) {
-                let settings = vec![Setting::new("unfenced_storage", "/srv/nfs")];
+                let settings = vec![
+                    Setting::new("unfenced_storage", "/srv/nfs"),
+                    Setting::new("proof", "auto-or-lease"),
+                ];
                 let group = group.to_owned();
                 apply_verb(&mut log, Verb::SetGroup { group, settings });
             }

@@ -64,6 +64,9 @@ impl fmt::Display for Source {
 pub(crate) struct GroupDisks {
     /// Whether the group got its first source at level 4 or later.
     pub(crate) is_strict: bool,
+    /// Whether it got its first source at level 7 or later.
+    pub(crate) refuses_defects: bool,
+    pub(crate) accepts_no_aptpl: bool,
     pub(crate) lost_disk_s: Option<u32>,
     /// A gap in the protection, with the assignment that has it.
     pub(crate) fault: Option<(Position, String)>,

@@ -34,6 +34,14 @@ const AGENTS_WITHOUT_POWER: [&str; 14] = [
     "fence_scsi",
 ];
 
+/// The agents whose "off" includes a machine that is only suspended.
+const AGENTS_WITH_SUSPENSION: [&str; 4] = [
+    "fence_amt",
+    "fence_lpar",
+    "fence_virsh",
+    "fence_vmware_rest",
+];
+
 /// The words in the names of options that say how an agent talks to a device, but not to which.
 const TUNING_WORDS: [&str; 14] = [
     "cipher", "debug", "delay", "lanplus", "method", "notls", "quiet", "retry", "sleep", "ssl",
@@ -98,6 +106,10 @@ impl Device {
         let mut options = self.parameters.iter();
         let found = options.find(|(name, _)| name.replace('-', "_").eq_ignore_ascii_case(wanted));
         found.map(|(_, value)| value.as_str())
+    }
+
+    pub(super) fn reports_suspended_as_off(&self) -> bool {
+        AGENTS_WITH_SUSPENSION.contains(&self.agent.as_str())
     }
 
     /// Returns whether the device has a `delay`, which version 0.1.3 cannot parse.

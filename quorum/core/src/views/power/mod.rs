@@ -28,6 +28,11 @@ pub struct Power {
     pub failure: Option<String>,
     /// When the node was last switched off other than for a test, in milliseconds since 1970.
     pub switched_off_ms: Option<u64>,
+    /// Whether the operator accepts the methods without proof that they switch the node off.
+    pub(crate) is_trusted: bool,
+    /// Whether a method without that proof or consent is left unused. It is not set while the node
+    /// has such a method from before level 7, on which its groups may rely.
+    pub(crate) is_strict: bool,
     /// The identifiers of the methods whose last test has passed.
     pub(crate) passed: Vec<String>,
     /// The identifiers of the methods whose last test has failed.
@@ -76,12 +81,21 @@ pub enum Confirmation {
 /// How far a method is known to switch its node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TestResult {
-    /// No test is on record. The method is used all the same.
+    /// No test is on record.
     Untested,
     /// The last test switched the node off.
     Passed,
     /// The last test failed, or the method is distrusted.
     Failed,
+}
+
+/// Why a method's "off" does not prove that its node has stopped for good.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Doubt {
+    /// It has passed no test, so it may switch another machine.
+    NoTest,
+    /// Its agent reports a suspended machine as off, which can write again when it resumes.
+    Suspension,
 }
 
 impl Power {
@@ -95,10 +109,28 @@ impl Power {
                 .any(|id| self.distrusted.contains(id))
     }
 
-    /// Returns whether all devices of the method are trusted.
+    /// Returns whether the method's reports count as evidence.
     #[must_use]
     pub fn trusts_method(&self, method: &Method) -> bool {
+        self.trusts_devices_of(method) && !(self.is_strict && self.doubt(method).is_some())
+    }
+
+    /// Returns whether no device of the method is distrusted.
+    #[must_use]
+    pub fn trusts_devices_of(&self, method: &Method) -> bool {
         method.devices.iter().all(|device| self.trusts(device))
+    }
+
+    /// Returns why an "off" of the method may be false, unless the operator has accepted that.
+    #[must_use]
+    pub fn doubt(&self, method: &Method) -> Option<Doubt> {
+        if self.is_trusted {
+            None
+        } else if method.devices.iter().any(Device::reports_suspended_as_off) {
+            Some(Doubt::Suspension)
+        } else {
+            (self.test_result(method) != TestResult::Passed).then_some(Doubt::NoTest)
+        }
     }
 
     /// Returns whether the node has a trusted method.
@@ -115,7 +147,7 @@ impl Power {
 
     pub(crate) fn test_result(&self, method: &Method) -> TestResult {
         let is_in = |ids: &[String]| !ids.is_empty() && ids.contains(&method.id());
-        if is_in(&self.failed) || !self.trusts_method(method) {
+        if is_in(&self.failed) || !self.trusts_devices_of(method) {
             TestResult::Failed
         } else if is_in(&self.passed) {
             TestResult::Passed
@@ -161,6 +193,8 @@ pub(super) fn read(read: &Reader<'_>) -> Result<Power, Broken> {
         methods: read.parsed_list("power")?,
         stays_off: read.text("power_then")?.as_deref() == Some("off"),
         distrusted: read.list("power_distrusted")?,
+        is_trusted: read.flag("power_trust")?,
+        is_strict: read.flag("power_strict")?,
         passed: read.list("power_passed")?,
         failed: read.list("power_failed")?,
         sent: read.parsed_list("off_sent")?,

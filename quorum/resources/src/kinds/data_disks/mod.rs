@@ -31,6 +31,7 @@ pub(super) mod stack;
 pub(super) mod store;
 pub(super) mod zfs;
 
+pub use super::filesystem::fence::FenceGap;
 pub use super::filesystem::fence::group::{DiskUsers, GroupFence};
 pub use super::filesystem::fence::keeping::{PathFindings, Upkeep};
 pub use super::filesystem::precheck::check_mountable;

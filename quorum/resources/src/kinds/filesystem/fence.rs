@@ -72,6 +72,15 @@ enum Step {
     Done,
 }
 
+/// A defect that may let a node write to a data disk that another node has reserved.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct FenceGap {
+    /// The disk, the defect and its consequence.
+    pub text: String,
+    /// Whether the defect is only that a power loss ends the reservation.
+    pub is_missing_aptpl: bool,
+}
+
 /// How the disk was taken.
 #[derive(Default)]
 struct Taken {
@@ -98,12 +107,22 @@ impl Fence {
 
     /// Takes the disk for this assignment. `report` receives warnings for the operator.
     pub(super) fn take(&self, report: &mut dyn FnMut(&str)) -> Outcome {
+        for gap in self.take_with_gaps(report)? {
+            report(&gap.text);
+        }
+        Ok(())
+    }
+
+    /// Takes the disk, and returns the defects that may let a lost node write to it all the same.
+    fn take_with_gaps(&self, report: &mut dyn FnMut(&str)) -> Result<Vec<FenceGap>, Trouble> {
         if let Some((_, why)) = foreign_paths(&self.disk).pop_first() {
             return Err(Trouble(why));
         }
         let mut opened = self.open()?;
         let capabilities = opened.capabilities()?;
-        for defect in admission::declared_defects(&capabilities, RESERVATION_TYPE) {
+        let mut defects = admission::declared_defects(&capabilities, RESERVATION_TYPE);
+        // Without a barrier the next node refuses the disk, which costs only a failover.
+        for defect in defects.extract_if(.., |one| *one == Defect::NoBarrier) {
             report(&self.warning(&defect));
         }
         let aptpl = capabilities.aptpl_capable != Support::No;
@@ -114,13 +133,21 @@ impl Fence {
         let is_held = |state: &PersistentState| state.is_held_by(self.assignment.key());
         let paths = &mut opened.disk.paths;
         let blind = admission::find_blind_path(paths, is_held, &mut taken.skipped, self.timeout);
-        if let Some(defect) = blind {
-            report(&self.warning(&defect));
-        }
-        Ok(())
+        Ok(defects
+            .iter()
+            .chain(&blind)
+            .map(|one| self.gap(one))
+            .collect())
     }
 
-    /// Describes a defect and its consequence. A data disk is refused only if it cannot be taken.
+    fn gap(&self, defect: &Defect) -> FenceGap {
+        FenceGap {
+            text: self.warning(defect),
+            is_missing_aptpl: *defect == Defect::NoAptpl,
+        }
+    }
+
+    /// Describes a defect and its consequence.
     fn warning(&self, defect: &Defect) -> String {
         let consequence = match defect {
             Defect::NoAptpl => {

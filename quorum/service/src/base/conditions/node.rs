@@ -73,6 +73,12 @@ pub(crate) enum NodeDetails {
     PowerTestFailed {
         method: usize,
     },
+    PowerUnproven {
+        method: usize,
+        is_used: bool,
+        /// Whether a test would help. Otherwise, its agent takes a suspended machine for off.
+        needs_test: bool,
+    },
     PowerFeedOff {
         method: usize,
         why: String,
@@ -112,6 +118,7 @@ impl NodeDetails {
             | Self::MountMissing { path: object, .. }
             | Self::NoDataPath { group: object, .. } => object.clone(),
             Self::PowerTestFailed { method }
+            | Self::PowerUnproven { method, .. }
             | Self::PowerFeedOff { method, .. }
             | Self::PowerUntrusted { method, .. }
             | Self::PowerUnreachable { method, .. } => method.to_string(),
@@ -138,6 +145,7 @@ impl NodeDetails {
             Self::Fenced | Self::FencingRequested => Kind::NodeFenced,
             Self::FencingBlocked { .. } => Kind::FencingBlocked,
             Self::PowerTestFailed { .. }
+            | Self::PowerUnproven { .. }
             | Self::PowerFeedOff { .. }
             | Self::PowerUntrusted { .. }
             | Self::PowerUnreachable { .. } => Kind::PowerMethod,
@@ -231,6 +239,30 @@ impl NodeDetails {
                 "power method {method} of {name} has failed its test: correct it, then run qctl \
                  node fence {name} --test --method {method}"
             ),
+            Self::PowerUnproven {
+                method,
+                is_used,
+                needs_test,
+            } => {
+                let effect = if *is_used {
+                    "is used, although"
+                } else {
+                    "is not used, because"
+                };
+                let accept = format!("qctl node set {name} power_trust=yes");
+                let reason = if *needs_test {
+                    format!(
+                        "it is untested and may switch another machine: run qctl node fence \
+                         {name} --test --method {method}, or accept that with {accept}"
+                    )
+                } else {
+                    format!(
+                        "its agent reports a suspended machine as off: if you never suspend \
+                         {name}, run {accept}"
+                    )
+                };
+                format!("power method {method} of {name} {effect} {reason}")
+            }
             Self::PowerFeedOff { why, .. } => {
                 format!("{why} while {name} is running: switch it on, or check its wiring")
             }

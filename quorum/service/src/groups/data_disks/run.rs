@@ -268,6 +268,7 @@ impl Run {
             faults.extend(self.stray_list_entry());
         }
         faults.extend(self.members.values().filter_map(|one| one.defect.clone()));
+        faults.extend(self.unaccepted_gap(views, group));
         let lost = self.verification.fault.clone();
         lost.or_else(|| faults.into_iter().next())
     }

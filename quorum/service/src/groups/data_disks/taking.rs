@@ -9,6 +9,7 @@
 use super::DiskEvent;
 use super::chores::RESEND_INTERVAL;
 use super::run::Run;
+use super::verifying::describe_gap;
 use quorum_arbiter::host::now;
 use quorum_core::level::Level;
 use quorum_core::resource::StorageAccess;
@@ -179,7 +180,9 @@ impl Run {
                 self.remove_old_mappings(&mut pass);
             }
             admitted.retain(|one| !one.sources.iter().all(|source| pass.is_refused(source)));
-            let taken = self.record(&admitted).map(|()| self.take(&admitted, phase));
+            let taken = self
+                .record(&admitted)
+                .map(|()| self.take(group, &admitted, phase));
             let taken = taken.unwrap_or_else(|why| vec![Err(why); admitted.len()]);
             for (candidate, outcome) in admitted.iter().zip(taken) {
                 // An earlier holder may have the disk, so not even an old group may skip it.
@@ -420,7 +423,12 @@ impl Run {
         })
     }
 
-    fn take(&mut self, candidates: &[Candidate], phase: Phase) -> Vec<Result<(), String>> {
+    fn take(
+        &mut self,
+        group: &Group,
+        candidates: &[Candidate],
+        phase: Phase,
+    ) -> Vec<Result<(), String>> {
         let views = self.shared.views();
         let outcomes = in_parallel(candidates, |Candidate { disk, .. }| {
             let fence = self.fence(&views, disk);
@@ -432,19 +440,29 @@ impl Run {
                     .is_ok()
             };
             if self.holdings.is_legacy || is_taken && (phase == Phase::Running || is_intact()) {
-                return Ok(());
+                return Ok(Vec::new());
             }
             let mut warn = |text: &str| self.shared.send(DiskEvent::Warning(text.to_owned()));
-            fence.take(&mut warn).map_err(|why| why.0)
+            let gaps = fence.take(&mut warn).map_err(|why| why.0)?;
+            for gap in &gaps {
+                match Policy::for_defect(&views, group, gap.is_missing_aptpl) {
+                    Policy::Refuse => return Err(describe_gap(group, gap)),
+                    Policy::Degrade | Policy::Accept => warn(&gap.text),
+                }
+            }
+            Ok(gaps)
         });
-        let taken = candidates
-            .iter()
-            .zip(&outcomes)
-            .filter(|(_, one)| one.is_ok());
-        self.holdings
-            .taken
-            .extend(taken.map(|(one, _)| one.disk.wwid.clone()));
-        outcomes
+        let outcomes = candidates.iter().zip(outcomes).map(|(one, outcome)| {
+            let (wwid, gaps) = (&one.disk.wwid, outcome?);
+            self.holdings.taken.insert(wwid.clone());
+            self.verification
+                .gaps
+                .entry(wwid.clone())
+                .or_default()
+                .extend(gaps);
+            Ok(())
+        });
+        outcomes.collect()
     }
 
     pub(super) fn fence(&self, views: &Views, disk: &Disk) -> GroupFence {

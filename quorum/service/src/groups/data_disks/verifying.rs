@@ -8,8 +8,11 @@ use super::run::{INSPECTION_INTERVAL, RECHECK_DELAY, Run};
 use crate::base::conditions::reported::data_path::Fault;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
+use quorum_core::resource::internal::Policy;
 use quorum_core::views::{Group, Views};
-use quorum_resources::kinds::internal::{PathFindings, Upkeep, connected_paths, in_parallel};
+use quorum_resources::kinds::internal::{
+    FenceGap, PathFindings, Upkeep, connected_paths, in_parallel,
+};
 use scsi::disk::internal::PathState;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +23,8 @@ pub(super) struct Verification {
     disks: BTreeMap<String, Paths>,
     /// Describes a lost reservation.
     pub(super) fault: Option<String>,
+    /// The known defects of each disk, by WWID.
+    pub(super) gaps: BTreeMap<String, BTreeSet<FenceGap>>,
 }
 
 impl Verification {
@@ -28,6 +33,7 @@ impl Verification {
             due_at: now() + INSPECTION_INTERVAL,
             disks: BTreeMap::new(),
             fault: None,
+            gaps: BTreeMap::new(),
         }
     }
 }
@@ -113,7 +119,11 @@ impl Run {
         for (disk, check) in disks.iter().zip(checks) {
             let paths = verification.disks.entry(disk.wwid.clone()).or_default();
             match check {
-                Ok(found) => paths.on_checked(found),
+                Ok(mut found) => {
+                    let gaps = verification.gaps.entry(disk.wwid.clone()).or_default();
+                    gaps.extend(found.gap.take());
+                    paths.on_checked(found);
+                }
                 Err(why) => {
                     paths.pending.clear();
                     lost.get_or_insert(format!("{why}: qctl group restart {}", group.name));
@@ -131,6 +141,18 @@ impl Run {
         self.publish_path_faults();
     }
 
+    /// Describes the first defect of the group's disks that the operator has not accepted.
+    pub(super) fn unaccepted_gap(&self, views: &Views, group: &Group) -> Option<String> {
+        let held = self.verification.gaps.iter();
+        let held = held.filter(|(wwid, _)| self.holdings.taken.contains(*wwid));
+        let mut gaps = held.flat_map(|(_, gaps)| gaps);
+        let is_accepted = |gap: &FenceGap| {
+            Policy::for_defect(views, group, gap.is_missing_aptpl) == Policy::Accept
+        };
+        gaps.find(|gap| !is_accepted(gap))
+            .map(|gap| describe_gap(group, gap))
+    }
+
     fn publish_path_faults(&self) {
         let group = &self.holdings.group;
         let faults = self.verification.disks.iter().flat_map(|(disk, paths)| {
@@ -144,6 +166,18 @@ impl Run {
         if let Some(run) = self.shared.state().runs.get_mut(group) {
             run.path_faults = faults.collect();
         }
+    }
+}
+
+/// Describes a defect, with the next step.
+pub(super) fn describe_gap(group: &Group, gap: &FenceGap) -> String {
+    let (text, name) = (&gap.text, &group.name);
+    if gap.is_missing_aptpl {
+        format!(
+            "{text}. Enable APTPL on the array, or accept that: qctl group set {name} accept_no_aptpl=yes"
+        )
+    } else {
+        format!("{text}. Correct that on the array, then run: qctl group restart {name}")
     }
 }
 
@@ -177,6 +211,7 @@ mod tests {
                 .and_then(Result::err)
                 .map(|why| ("sda".to_owned(), why.map(str::to_owned)));
             paths.on_checked(PathFindings {
+                gap: None,
                 is_complete: true,
                 unregistered: failure.into_iter().collect(),
             });

@@ -6,11 +6,12 @@ use crate::base::{Context, Event, clock};
 use quorum_arbiter::host::now;
 use quorum_arbiter::internal::threads;
 use quorum_core::Instant;
+use quorum_core::fencing::internal::host_mounts;
 use quorum_core::ids::Position;
 use quorum_core::node::internal::may_thaw;
 use quorum_core::resource::StorageAccess;
 use quorum_core::resource::internal::{CachedWrites, Step, StepAnswer, Stepping};
-use quorum_resources::unfenced::{Gate, Locations, Record};
+use quorum_resources::unfenced::{Gate, Locations, Record, local_paths};
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
@@ -97,14 +98,26 @@ impl Entry {
         let (sender, result) = channel();
         let (run_dir, inbox) = (cx.places.run.clone(), cx.inbox_tx.clone());
         let (group, assignment) = (self.group.clone(), self.assignment);
+        let required = self.required_mounts(cx);
         let started = threads::spawn("prepare-storage", move || {
-            let _ended = sender.send(Record::prepare(&run_dir, &group, assignment, locations));
+            let prepare = |()| Record::prepare(&run_dir, &group, assignment, locations);
+            let _ended = sender.send(check_mounted(required).and_then(prepare));
             let _ended = inbox.send(Event::StorageProgress);
         });
         match started {
             Ok(_) => self.preparing = Some(result),
             Err(why) => self.on_prepared(cx, Err(why)),
         }
+    }
+
+    /// Returns the paths that must be mounted, if a start is waiting. A running group continues
+    /// without them.
+    fn required_mounts(&self, cx: &Context) -> Vec<String> {
+        let views = cx.node.views();
+        let group = views.groups.get(&self.group);
+        let starting = group.filter(|_| self.is_awaited(cx)).into_iter();
+        let paths = starting.flat_map(|group| host_mounts(views, group));
+        paths.map(str::to_owned).collect()
     }
 
     fn on_prepared(&mut self, cx: &mut Context, result: Prepared) {
@@ -160,4 +173,12 @@ impl Entry {
             problem,
         })
     }
+}
+
+fn check_mounted(paths: Vec<String>) -> io::Result<()> {
+    local_paths(paths)?.first().map_or(Ok(()), |path| {
+        Err(io::Error::other(format!(
+            "{path} is not mounted on this node. Mount it, or remove it from unfenced_storage"
+        )))
+    })
 }

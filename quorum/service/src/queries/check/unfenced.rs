@@ -5,6 +5,7 @@ use super::Finding;
 use super::warnings::warning;
 use crate::power::status::test_warnings;
 use crate::status::fencing::{shortfall, storage_names};
+use quorum_core::fencing::internal::lease_only_nodes;
 use quorum_core::kinds::TypeFacts;
 use quorum_core::level::Level;
 use quorum_core::views::{Group, Views};
@@ -26,16 +27,8 @@ pub(super) fn warnings(views: &Views) -> impl Iterator<Item = Finding> {
 /// Names the nodes on which only the lease would protect the group's storage, and the next step.
 fn exposure(views: &Views, group: &Group) -> Option<(String, String)> {
     let storage = Some(storage_names(views, group)).filter(|names| !names.is_empty())?;
-    let exposed = views.nodes.values().filter(|node| {
-        let is_allowed = group.only.is_empty() || group.only.contains(&node.name);
-        let wait = group.fencing_wait_on(views, node);
-        is_allowed
-            && !node.evicted
-            && wait.is_ok_and(|wait| wait.is_none_or(|wait| !wait.method().stops_hung_host()))
-    });
-    let exposed: Vec<&str> = exposed.map(|node| node.name.as_str()).collect();
-    let can_fail_over = views.nodes.len() > 1 && group.only.len() != 1;
-    let first = exposed.first().filter(|_| can_fail_over)?;
+    let exposed = lease_only_nodes(views, group);
+    let first = exposed.first()?;
     let mut resources = group.resources.values();
     let next = if !views.cluster.has_level(Level::THREE) {
         "qctl cluster upgrade, then add power devices".to_owned()

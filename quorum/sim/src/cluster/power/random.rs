@@ -76,6 +76,7 @@ fn add_devices(host: u8) -> [Verb; 2] {
         node: node.clone(),
         words: method.split(' ').map(str::to_owned).collect(),
         stays_off: None,
+        trust: true,
     })
 }
 
@@ -176,6 +177,7 @@ impl World {
             node: node.name.clone(),
             words: vec!["fence_new".into(), format!("plug={}", node.name)],
             stays_off: None,
+            trust: true,
         });
         if self.hosts[&host]
             .node

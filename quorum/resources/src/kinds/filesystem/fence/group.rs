@@ -2,7 +2,7 @@
 
 use super::super::COMMAND_TIMEOUT;
 use super::keeping::{PathFindings, Upkeep};
-use super::{Assignment, Fence, OpenDisk, Relation, STEPS_MAX};
+use super::{Assignment, Fence, FenceGap, OpenDisk, Relation, STEPS_MAX};
 use crate::kinds::data_disks::stack::block_of;
 use crate::kinds::data_disks::store::holdings_at;
 use crate::kinds::{Outcome, Place, Trouble};
@@ -124,10 +124,10 @@ impl GroupFence {
     ///
     /// # Errors
     /// Fails unless this assignment holds the disk afterwards.
-    pub fn take(&self, report: &mut dyn FnMut(&str)) -> Outcome {
-        self.present()?.take(report)?;
+    pub fn take(&self, report: &mut dyn FnMut(&str)) -> Result<Vec<FenceGap>, Trouble> {
+        let gaps = self.present()?.take_with_gaps(report)?;
         // A late release may have cleared the first paths while the others were being registered.
-        self.fence.check_and_repair()
+        self.fence.check_and_repair().map(|()| gaps)
     }
 
     /// Registers new paths. Passes a disk that does not respond.

@@ -3,10 +3,11 @@
 //! A session that has logged in again is a new nexus, which the disk rejects although it still
 //! lists our key for the old one. Unless the list leaves no doubt, the path itself is asked.
 
-use super::{Fence, OpenDisk, describe_answer};
+use super::{Fence, FenceGap, OpenDisk, describe_answer};
 use crate::kinds::{Outcome, Trouble};
 use scsi::disk::Path;
 use scsi::disk::internal::{PathState, foreign_paths, kernel_states};
+use scsi::internal::admission::Defect;
 use scsi::internal::own::certainly_covers;
 use scsi::internal::{read_state, unopened_paths};
 use scsi::reservation::{Answer, Refusal, Support};
@@ -36,6 +37,8 @@ pub struct PathFindings {
     /// The paths that could not be registered, with the reason. A standby port has none, because
     /// it takes no writes.
     pub unregistered: BTreeMap<String, Option<String>>,
+    /// The disk's lack of APTPL, if it has that defect.
+    pub gap: Option<FenceGap>,
 }
 
 impl Fence {
@@ -88,6 +91,7 @@ impl Fence {
             return Ok(found);
         };
         let (key, aptpl) = (self.assignment.key(), can.aptpl_capable != Support::No);
+        found.gap = (!aptpl).then(|| self.gap(&Defect::NoAptpl));
         let ours = || state.registrations.iter().filter(|entry| entry.key == key);
         let mut has_sent = false;
         if matches!(upkeep, Upkeep::Everything) && ours().count() < state.registrations.len() {
