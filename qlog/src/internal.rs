@@ -1,11 +1,11 @@
 //! Items for the other crates of this project. They may change in any release.
 
-pub use crate::log::begin::relabel;
+pub use crate::log::begin::{claim_above, relabel};
 pub use crate::log::followers::{confirm, term_of};
 pub use crate::log::repair::repair;
 pub use crate::log::test_write::test_write;
-pub use crate::log::verify::{Damage, Part, Verdict, Verifier, is_mostly_records};
-pub use crate::log::{record_end, record_successor};
+pub use crate::log::verify::{Damage, Part, Rival, Verdict, Verifier, is_mostly_records};
+pub use crate::log::{record_end, record_successor, recreate};
 pub use crate::recover::follow::Follower;
 pub use crate::recover::mark_watch::MarkWatch;
 pub use crate::recover::survey::{Replacement, Survey, SurveyedEnd, is_damage, survey};
@@ -17,5 +17,5 @@ pub use crate::state::store::{format_store, open_store};
 pub use crate::state::usage::usage_of;
 pub use crate::terms::{
     Beginning, Claimant, Details, End, Ending, History, Observations, Pauses, Sighting, TERMS_MAX,
-    Term, VALUE_BYTES_MAX, history, record_term,
+    Term, VALUE_BYTES_MAX, history, last_term, record_term,
 };

@@ -7,13 +7,12 @@ use crate::frame;
 use crate::ids::{Epoch, Lsn};
 use crate::inspect::{self, LoadedCatalogue};
 use crate::layout::{Format, MAX_SEGMENTS};
-use crate::log::{create_from, segments_to_keep_free};
+use crate::log::{Origin, create_from, segments_to_keep_free};
 use crate::recover::{
-    Entry, LogContext, Replay, heads, open, open_for_salvage, replay_from_any_checkpoint, roots,
-    state,
+    Entry, LogContext, Replay, heads, open, replay_from_any_checkpoint, roots, state,
 };
 use crate::storage::{CheckedReads, Storage};
-use crate::superblock::{Cluster, ParsedSuperblock, Superblock};
+use crate::superblock::{Cluster, Superblock};
 use crate::terms::{self, Term};
 use crate::words::round_up;
 use std::sync::Arc;
@@ -75,7 +74,7 @@ struct Source {
 impl Source {
     fn read_intact_prefix(from: &CheckedReads<'_>) -> Result<Self, OpenError> {
         let guards = crate::Guards::ALL_ON;
-        let superblock = roots::read_newest_superblock(from, guards, &mut Vec::new())?;
+        let superblock = roots::read_superblock_to_follow(from, guards, &mut Vec::new())?;
         let (prefix, damage) = read_intact_prefix(from, &superblock)?;
         let shared = LogContext::of(&superblock, guards);
         let stored = inspect::load_newest_catalogue(from).ok();
@@ -129,7 +128,7 @@ fn read_intact_prefix<S: Storage>(
     superblock: &Superblock,
 ) -> Result<(IntactPrefix, Option<OpenError>), OpenError> {
     let mut prefix = IntactPrefix::default();
-    let damage = match open_for_salvage(ReadOnlyStorage(from), &mut prefix) {
+    let damage = match open(ReadOnlyStorage(from), &mut prefix) {
         Ok(_whole) => return Ok((prefix, None)),
         Err(damage @ OpenError::Corrupt(_)) => damage,
         Err(error) => return Err(error),
@@ -157,25 +156,12 @@ fn has_only_objects<S: Storage>(from: &S, superblock: &Superblock) -> bool {
         .is_ok_and(|found| found.state.is_none() && !found.catalogue.objects.is_empty())
 }
 
-/// Returns the highest epoch in any superblock or segment, because an epoch's segments may outlive
-/// its superblocks.
+/// Returns the highest epoch that may have had an owner. An epoch's segments may outlive its
+/// superblocks.
 fn last_epoch<S: Storage>(from: &S, superblock: &Superblock) -> Epoch {
-    let guards = crate::Guards::ALL_ON;
-    let (place, region) = (
-        superblock.format.superblock_spacing(),
-        superblock.format.region_bytes,
-    );
-    let places = roots::read_places_for_length(from, place, region, guards);
-    let claimed = places.iter().filter_map(|place| match &place.found {
-        ParsedSuperblock::Valid(other) if other.id == superblock.id => Some(other.epoch),
-        ParsedSuperblock::Valid(_)
-        | ParsedSuperblock::Newer { .. }
-        | ParsedSuperblock::Damaged
-        | ParsedSuperblock::Absent => None,
-    });
-    let heads = heads::read_heads(from, &LogContext::of(superblock, guards));
+    let heads = heads::read_heads(from, &LogContext::of(superblock, crate::Guards::ALL_ON));
     let begun = heads.iter().flatten().map(|head| head.epoch);
-    claimed.chain(begun).fold(superblock.epoch, Epoch::max)
+    begun.fold(Epoch(superblock.next_epoch().0 - 1), Epoch::max)
 }
 
 /// Copies the intact contents of `from` to a new log in `to`: the checkpoint, the records up to the
@@ -246,11 +232,15 @@ fn write_new_log<T: Storage>(
     let checkpoint = prefix.checkpoint.as_ref().map(|(upto, _)| *upto);
     let first = prefix.first.unwrap_or(checkpoint.map_or(Lsn(1), Lsn::next));
     let guards = crate::Guards::ALL_ON;
-    create_from(to, format, source.cluster.clone(), first, guards, progress)?;
+    let origin = Origin {
+        first,
+        ..Origin::NEW
+    };
+    create_from(to, format, source.cluster.clone(), origin, guards, progress)?;
     let mut new = open(Arc::clone(to), &mut ()).map_err(SalvageError::Open)?;
     terms::inherit(&mut new, source.terms.clone());
     let claim = Claim::new(Owner::default(), Fencing::Unfenced);
-    let log = new.claim_after(claim, source.last_epoch)?;
+    let log = new.claim_epoch(claim, source.last_epoch.next())?;
     if let Some((_, state)) = &prefix.checkpoint {
         log.checkpoint_large(Lsn(first.0 - 1), state)?;
     }

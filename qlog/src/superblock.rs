@@ -7,7 +7,7 @@
 use crate::claim::Owner;
 use crate::guards::{Guard, Guards};
 use crate::ids::{Epoch, Generation, LogId, Lsn};
-use crate::layout::{Format, Layout, MAX_SEGMENTS, RingSet, SUPERBLOCK_BYTES};
+use crate::layout::{Format, Layout, MAX_SEGMENTS, RingSet, SUPERBLOCK_BYTES, SUPERBLOCK_SLOTS};
 use crate::sum::{Seed, Sums};
 use crate::words::{Le16, Le32, Le64, to_u32};
 use bytemuck::{Pod, Zeroable, bytes_of, pod_read_unaligned};
@@ -109,6 +109,8 @@ pub(crate) struct Superblock {
     pub(crate) annex: Vec<u8>,
     /// The encoded details of those terms, which are passed on likewise.
     pub(crate) term_details: Vec<u8>,
+    /// An epoch that may have had an owner although this log has no superblock of it, or 0.
+    pub(crate) epoch_floor: Epoch,
 }
 
 #[derive(Clone, Copy, Pod, Zeroable)]
@@ -170,6 +172,7 @@ struct SuperblockBytes {
     sealed: [ExtentBytes; MAX_SEGMENTS as usize],
     objects: Le64,
     durable: Le64,
+    epoch_floor: Le64,
 }
 /// The offset of the checksummed data, after the checksums.
 const CHECKSUMMED_DATA_OFFSET: usize = 16;
@@ -183,8 +186,10 @@ const FLAG_PARKED: u16 = 2;
 /// The result of parsing a superblock place.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum ParsedSuperblock {
-    /// The superblock magic is missing.
+    /// Only zeros, as the creation of a log leaves them.
     Absent,
+    /// Other data without the magic. That is damage within a log, but no sign of one.
+    Overwritten,
     /// The magic is present, but the checksums or values are invalid.
     Damaged,
     /// An intact superblock in a newer format.
@@ -207,6 +212,13 @@ fn seed(offset: u64, guards: Guards) -> Seed {
 }
 
 impl Superblock {
+    /// Returns the epoch of the next claim. It skips whole rounds of slots to exceed the floor, so
+    /// that its slot, catalogues and chunks are still those that the last owner does not write.
+    pub(crate) fn next_epoch(&self) -> Epoch {
+        let skipped = self.epoch_floor.0.saturating_sub(self.epoch.0);
+        Epoch(self.epoch.0 + skipped.next_multiple_of(SUPERBLOCK_SLOTS) + 1)
+    }
+
     /// Returns the generations that an owner may have started next, given generation `after` and
     /// the segments `in_use`. There are two candidates, because the owner may have chosen a segment
     /// either during or after the write of this superblock.
@@ -250,6 +262,7 @@ impl Superblock {
             start_lsn: Le64::new(self.start_lsn.0),
             objects: Le64::new(self.objects),
             durable: Le64::new(self.durable.0),
+            epoch_floor: Le64::new(self.epoch_floor.0),
             clean: self.clean.unwrap_or_default().to_bytes(),
             catalogues: self.catalogues.map(catalogue_bytes),
             ..SuperblockBytes::zeroed()
@@ -290,8 +303,11 @@ impl Superblock {
             return ParsedSuperblock::Absent;
         };
         let raw: SuperblockBytes = pod_read_unaligned(&bytes[..size_of::<SuperblockBytes>()]);
-        if raw.magic != MAGIC {
+        if bytes == [0; SUPERBLOCK_BYTES] {
             return ParsedSuperblock::Absent;
+        }
+        if raw.magic != MAGIC {
+            return ParsedSuperblock::Overwritten;
         }
         let sums = Sums {
             crc32: raw.crc32.get(),
@@ -389,6 +405,7 @@ impl SuperblockBytes {
             successor,
             annex: annex.to_vec(),
             term_details: term_details.to_vec(),
+            epoch_floor: Epoch(self.epoch_floor.get()),
         };
         superblock.is_possible().then_some(superblock)
     }
@@ -405,6 +422,7 @@ impl Superblock {
             .chain([self.number, self.objects]);
         let in_the_ring = |set: RingSet| u32::from(set.0) >> self.format.segments == 0;
         self.epoch.is_possible()
+            && self.epoch_floor.is_possible()
             && in_the_ring(self.avoid)
             && in_the_ring(self.freed)
             && self.start.is_possible()
@@ -534,6 +552,7 @@ mod tests {
             successor: None,
             annex: vec![1, 0, 7],
             term_details: vec![1],
+            epoch_floor: Epoch(6),
         }
     }
 
@@ -579,7 +598,7 @@ mod tests {
             let mut bad = bytes.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
             let expected = if bit / 8 < 8 {
-                ParsedSuperblock::Absent
+                ParsedSuperblock::Overwritten
             } else {
                 ParsedSuperblock::Damaged
             };

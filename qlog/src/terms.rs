@@ -115,7 +115,7 @@ pub fn record_term<S: Storage>(
         "the caller limits the value"
     );
     let previous = &log.superblock;
-    let (mut terms, epoch) = (Annex::of(previous).terms, previous.epoch.next());
+    let (mut terms, epoch) = (Annex::of(previous).terms, previous.next_epoch());
     if !terms.is_empty() && previous.term_details.is_empty() {
         restore_details(&mut terms, &roots::read_lineage(&log.storage, previous));
     }
@@ -144,6 +144,12 @@ pub fn record_term<S: Storage>(
     terms.drain(..terms.len().saturating_sub(TERMS_MAX));
     let value = value.to_vec();
     Annex { terms, value }.store_in(&mut log.superblock);
+}
+
+/// Returns the term that has claimed the last epoch of `log`, if it is recorded.
+pub fn last_term<S>(log: &Recovered<S>) -> Option<Term> {
+    let last = Annex::of(&log.superblock).terms.pop();
+    last.filter(|term| term.last_epoch == log.superblock.epoch)
 }
 
 /// Adds `end` to the term that writes `superblock`, if that term is recorded.

@@ -139,11 +139,11 @@ fn takeover_commands(disk: &Arc<Disk>, checkpoint: u8) -> Vec<String> {
     commands
 }
 
-/// At any ring position, a takeover needs at most seven reads or writes and three flushes. The
-/// first flush is for the previous owner's cached writes, the second for the claim and the third
-/// for the first record.
+/// At any ring position, a takeover needs at most seven reads or writes, three flushes, and one
+/// block of each segment's head. The first flush is for the previous owner's cached writes, the
+/// second for the claim and the third for the first record.
 #[test]
-fn next_owner_writes_within_ten_commands() {
+fn next_owner_writes_within_ten_commands_and_the_heads() {
     for owners in 3..=11 {
         for end in ["killed under a write", "killed when idle", "parked"] {
             let (disk, last) = log_after_owners(owners);
@@ -153,8 +153,15 @@ fn next_owner_writes_within_ten_commands() {
                 "killed when idle" => last.seal().unwrap(),
                 _ => {}
             }
+            let layout = *last.layout();
             drop(last);
-            let commands = takeover_commands(&disk, owners);
+            let mut commands = takeover_commands(&disk, owners);
+            for index in 0..layout.format().segments {
+                let head = format!("read 4096 bytes at {}", layout.segment(index));
+                if let Some(at) = commands.iter().position(|command| *command == head) {
+                    commands.remove(at);
+                }
+            }
             println!(
                 "{owners} owners, the last {end}: {} commands",
                 commands.len()

@@ -1,5 +1,6 @@
 //! The integration tests of `qlog`, as one program.
 
+mod epochs;
 mod failover;
 mod group_commit;
 mod inspect;

@@ -167,6 +167,7 @@ fn find_damage(log: &Log<Arc<Disk>>) -> Option<Damage> {
     match next_verdict(&mut Verifier::new(log), log).unwrap().0 {
         Verdict::Intact => None,
         Verdict::Damaged(damage) => Some(damage),
+        Verdict::Superseded(rival) => panic!("{rival}"),
     }
 }
 

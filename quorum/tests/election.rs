@@ -382,6 +382,41 @@ fn log_that_has_vanished_is_not_created_again() {
     for election in [creator, latecomer] {
         assert_eq!(failure(election.campaign()), ErrorKind::NoLog);
     }
+    // Neither does a new process, whether its host has led or only followed.
+    for host in [1, 2] {
+        let error = disk.election(host).open::<Count>().unwrap_err();
+        assert!(error.to_string().contains("has lost its log"), "{error}");
+    }
+    let format = Format::for_region(storage.region_bytes(), 512).unwrap();
+    let label = Cluster {
+        name: "election:test".to_owned(),
+        times: Vec::new(),
+    };
+    qlog::create(&storage, format, label, &mut |_| {}).unwrap();
+    assert!(ok(node(&disk, 2).campaign()).fencing_number() > 1);
+}
+
+#[test]
+fn leader_stops_when_another_holder_claims_its_log() {
+    let disk = Disk::new().unwrap();
+    let leader = ok(node(&disk, 1).campaign());
+    let name = disk.name();
+    let of_leader = format!("{}=node1-path0", name.rsplit_once('=').unwrap().0);
+    let mut opened = scsi::disk::open(&of_leader, &scsi::disk::Options::default()).unwrap();
+    let lun = Lun::on_disk(&mut opened, Duration::from_secs(30)).unwrap();
+    let mut found = qlog::open(lun.unfenced(), &mut ()).unwrap();
+    let claimant = qlog::internal::Claimant {
+        term_id: 9,
+        node: 9,
+        host: "rival".to_owned(),
+        wall_ms: 0,
+    };
+    let observed = qlog::internal::Observations::default();
+    qlog::internal::record_term(&mut found, claimant, observed, &[]);
+    let claim = qlog::Claim::new(qlog::Owner { node: 9, key: 9 }, qlog::Fencing::Unfenced);
+    found.claim(claim).unwrap();
+    let error = block_on(leader.lost());
+    assert!(error.to_string().contains("(node 9)"), "{error}");
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn again_follows_a_loss_but_not_a_stop_request() {
 }
 
 #[test]
-fn again_warns_of_a_log_that_was_restored_between_two_terms() {
+fn epochs_rise_through_a_log_that_was_restored_between_two_terms() {
     retry_if_late(|| {
         let world = World::new();
         let log = world.file("log");
@@ -56,6 +56,9 @@ fn again_warns_of_a_log_that_was_restored_between_two_terms() {
         next_command(&mut owner);
         let printed = format!("{:?}", owner.seen);
         assert!(printed.contains("replaced by an older one"), "{printed}");
+        let claims = owner.seen.iter().filter(|it| it["event"] == "log-claimed");
+        let epochs: Vec<_> = claims.map(|claim| claim["epoch"].as_u64()).collect();
+        assert!(epochs.is_sorted_by(|a, b| a < b), "{epochs:?}");
     });
 }
 

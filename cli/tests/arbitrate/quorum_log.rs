@@ -1,9 +1,11 @@
 //! Tests `qctl arbitrate --log`. The owner claims an epoch and passes it to its command. On a clean
 //! stop, it keeps its reservation and writes a hand-over marker to the log.
 
-use super::world::{RunningProcess, World};
+use super::world::{RunningProcess, WAIT_TIMEOUT, World};
 use crate::lateness::retry_if_late;
 use nix::sys::signal::Signal;
+use qlog::internal::{Claimant, Observations, record_term};
+use quorum_arbiter::lun::Lun;
 use serde_json::Value;
 use std::os::unix::fs::FileExt;
 use std::process::Command;
@@ -21,6 +23,23 @@ impl World {
             "emu:{}?nexus=operator",
             self.file("disk").display()
         )]);
+    }
+
+    /// Claims the log on the disk as node 9 would through a gateway with its own reservations.
+    fn claim_behind_the_reservation(&self) {
+        let name = format!("emu:{}?nexus=n1", self.file("disk").display());
+        let mut disk = scsi::disk::open(&name, &scsi::disk::Options::default()).unwrap();
+        let lun = Lun::on_disk(&mut disk, WAIT_TIMEOUT).unwrap();
+        let mut found = qlog::open(lun.unfenced(), &mut ()).unwrap();
+        let claimant = Claimant {
+            term_id: 9,
+            node: 9,
+            host: "rival".to_owned(),
+            wall_ms: 0,
+        };
+        record_term(&mut found, claimant, Observations::default(), &[]);
+        let claim = qlog::Claim::new(qlog::Owner { node: 9, key: 9 }, qlog::Fencing::Unfenced);
+        found.claim(claim).unwrap();
     }
 
     /// Creates a log in a file and returns its path.
@@ -66,6 +85,41 @@ fn each_command_gets_a_new_epoch_in_its_environment() {
             assert_eq!(printed.trim(), turn.to_string());
             assert_eq!(world.registrations(), 1, "parked: it is still held");
         }
+    });
+}
+
+#[test]
+fn another_host_continues_the_epochs_of_a_log_that_was_created_again() {
+    retry_if_late(|| {
+        let world = World::new();
+        let path = world.create_log_file("qctl");
+        let epoch_of = |node| {
+            let mut qctl = world.start(node, &[&format!("--log={path}")], &["true"]);
+            let epoch = wait_for_claimed_epoch(&mut qctl).as_u64();
+            assert_eq!(qctl.wait_for_exit().0, Some(0));
+            epoch
+        };
+        let before = epoch_of(1);
+        create(&[&path, "--yes"]);
+        assert!(epoch_of(2) > before);
+    });
+}
+
+#[test]
+fn owner_stops_for_good_when_another_holder_claims_its_log() {
+    retry_if_late(|| {
+        let world = World::new();
+        world.create_log("qctl");
+        let mut owner = world.start(1, &["--log=disk", "--again"], &["sleep", "1000"]);
+        owner.until("command-started");
+        world.claim_behind_the_reservation();
+        let (code, error) = owner.wait_for_exit();
+        assert_eq!(code, Some(113), "{error}");
+        let printed = format!("{:?}", owner.seen);
+        assert!(
+            printed.contains("has claimed epoch 2 (node 9)"),
+            "{printed}"
+        );
     });
 }
 

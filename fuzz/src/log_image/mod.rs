@@ -83,16 +83,16 @@ pub fn log_image(data: &[u8]) -> bool {
         }
     };
     drop(opened);
-    let is_good = check_inspection(&image, opens);
-    check_salvage(&image, &replayed, opens, is_good);
+    check_inspection(&image, opens);
+    check_salvage(&image, &replayed, opens);
     if opens && !image.has_unreadable() {
         check_next_epoch(&image, &replayed, picture.rights != ChecksumFixes(0));
     }
     opens
 }
 
-/// Exercises the code behind `show`, `verify` and `dump`. Returns the verdict of `verify`.
-fn check_inspection(image: &Image, opens: bool) -> bool {
+/// Exercises the code behind `show`, `verify` and `dump`.
+fn check_inspection(image: &Image, opens: bool) {
     let inspection = inspect::inspect(image, &mut |done, all| assert!(done <= all));
     assert_eq!(
         inspection.refused.is_none(),
@@ -127,13 +127,10 @@ fn check_inspection(image: &Image, opens: bool) -> bool {
         }
     }
     image.assert_reads_bounded("a dump");
-    inspection.is_good()
 }
 
-/// Salvages the image into memory. A log that opens must be salvaged completely, with one
-/// exception. A salvage reads every segment head, so it can find a later epoch that an open does not
-/// look for (`FORMAT.md`, "The heads that matter"). Then `verify` must report damage too.
-fn check_salvage(image: &Image, replayed: &ReplayCollector, opens: bool, is_good: bool) {
+/// Salvages the image into memory. A log that opens must be salvaged completely.
+fn check_salvage(image: &Image, replayed: &ReplayCollector, opens: bool) {
     let new = Arc::new(MemoryStorage::new(SALVAGE_BYTES, 256));
     let salvaged = qlog::salvage(image, Arc::clone(&new), SALVAGE_FORMAT, &mut |_| {});
     image.assert_reads_bounded("a rescue");
@@ -143,13 +140,7 @@ fn check_salvage(image: &Image, replayed: &ReplayCollector, opens: bool, is_good
             let found = qlog::open(new, &mut again).expect("what was rescued is good");
             assert_eq!(again.records.len() as u64, salvaged.records);
             assert_eq!(found.next_lsn(), Lsn(salvaged.last.0 + 1));
-            let damage = salvaged.damage.map(|error| error.to_string());
-            if opens && let Some(damage) = &damage {
-                assert!(damage.contains("superblocks were lost"), "{damage}");
-                assert!(!is_good, "verify misses what a salvage finds: {damage}");
-                return;
-            }
-            assert_eq!(damage.is_none(), opens);
+            assert_eq!(salvaged.damage.is_none(), opens);
             if opens {
                 assert_eq!(again.records, replayed.records);
                 let state = |replayed: &ReplayCollector| {

@@ -3,7 +3,7 @@
 use super::health::{RESTORE_ADVICE, STORE_AGAIN_ADVICE};
 use super::{Health, Part};
 use crate::catalogue::{Catalogue as List, Object};
-use crate::error::{Corrupt, OpenError};
+use crate::error::OpenError;
 use crate::guards::Guards;
 use crate::ids::Lsn;
 use crate::layout::CATALOGUE_SLOTS;
@@ -199,8 +199,6 @@ pub(super) struct Contents {
     pub(super) kept_from: Option<Lsn>,
     /// The last record that a good checkpoint covers.
     pub(super) covered: Lsn,
-    /// The first segment head of an epoch that no superblock records.
-    pub(super) unknown_epoch: Option<Corrupt>,
 }
 
 pub(super) fn inspect_contents<S: Storage>(
@@ -258,7 +256,6 @@ pub(super) fn inspect_contents<S: Storage>(
             chunks: Chunks::default(),
             kept_from: None,
             covered: Lsn(0),
-            unknown_epoch,
         };
     };
     let used: BTreeSet<u32> = list.chunks().collect();
@@ -303,7 +300,6 @@ pub(super) fn inspect_contents<S: Storage>(
         },
         kept_from: Some(list.kept_from),
         covered,
-        unknown_epoch,
     }
 }
 

@@ -34,7 +34,7 @@ pub use segments::{EpochStarted, Role, Segment, Shadow};
 pub use superblocks::{CopyState, SuperblockCopy};
 
 use crate::claim::Owner;
-use crate::error::{Corrupt, OpenError};
+use crate::error::OpenError;
 use crate::guards::Guards;
 use crate::ids::{Epoch, LogId, Lsn};
 use crate::layout::Format;
@@ -126,7 +126,6 @@ fn describe(storage: &CheckedReads<'_>, progress: Progress<'_>) -> Inspection {
         refused: None,
         notes: Vec::new(),
     };
-    let mut unknown_epoch = None;
     if let Some(superblock) = &found.newest {
         let shared = LogContext::of(superblock, Guards::ALL_ON);
         let format = superblock.format;
@@ -141,7 +140,6 @@ fn describe(storage: &CheckedReads<'_>, progress: Progress<'_>) -> Inspection {
         } else {
             segments::inspect_segments(&storage, &shared, superblock, &contents)
         };
-        unknown_epoch = contents.unknown_epoch;
         inspection.log = Some(Description {
             id: superblock.id,
             format,
@@ -166,13 +164,6 @@ fn describe(storage: &CheckedReads<'_>, progress: Progress<'_>) -> Inspection {
             if let Some(log) = &mut inspection.log {
                 log.next = Some(recovered.next);
                 log.checkpoint = Some(recovered.checkpoint);
-                // An open reads only some heads, so it can miss an epoch whose superblocks are lost.
-                // If the epoch has changed meanwhile, the heads belong to a live owner's new claim.
-                if let Some(lost) = &unknown_epoch
-                    && recovered.superblock.epoch == log.epoch
-                {
-                    log.mark_lost_epoch(lost);
-                }
             }
             inspection.notes = recovered.notes;
         }
@@ -181,15 +172,6 @@ fn describe(storage: &CheckedReads<'_>, progress: Progress<'_>) -> Inspection {
     inspection.apply_open_findings();
     storage.report_done();
     inspection
-}
-
-impl Description {
-    fn mark_lost_epoch(&mut self, lost: &Corrupt) {
-        let mut segments = self.segments.iter_mut();
-        if let Some(segment) = segments.find(|segment| segment.offset == lost.range.start) {
-            segment.health.mark_corrupt(lost);
-        }
-    }
 }
 
 impl Inspection {

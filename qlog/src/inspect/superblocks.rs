@@ -15,7 +15,7 @@ use crate::superblock::{ParsedSuperblock, Superblock};
 pub enum CopyState {
     /// Never written.
     Absent,
-    /// The copy is unreadable, or has the superblock magic but wrong checksums.
+    /// The copy is unreadable, or holds neither zeros nor an intact superblock.
     Damaged,
     /// An intact superblock in a newer format.
     Newer {
@@ -167,14 +167,8 @@ fn flag_concurrent_claims(
 
 /// Returns the superblock at `place` if it has the same log, epoch and number as `newest`.
 fn tied_with_newest<'a>(newest: &Superblock, place: &'a SuperblockPlace) -> Option<&'a Superblock> {
-    match &place.found {
-        ParsedSuperblock::Valid(one) => {
-            (one.id == newest.id && recency_key(one) == recency_key(newest)).then_some(&**one)
-        }
-        ParsedSuperblock::Absent | ParsedSuperblock::Damaged | ParsedSuperblock::Newer { .. } => {
-            None
-        }
-    }
+    (place.superblock())
+        .filter(|one| one.id == newest.id && recency_key(one) == recency_key(newest))
 }
 
 fn recency_key(superblock: &Superblock) -> (Epoch, u64) {
@@ -188,7 +182,8 @@ const fn is_in_effect(copy: &SuperblockCopy) -> bool {
 fn classify_copy(found: &ParsedSuperblock, newest: Option<&Superblock>) -> CopyState {
     match found {
         ParsedSuperblock::Absent => CopyState::Absent,
-        ParsedSuperblock::Damaged => CopyState::Damaged,
+        ParsedSuperblock::Overwritten if newest.is_none() => CopyState::Absent,
+        ParsedSuperblock::Overwritten | ParsedSuperblock::Damaged => CopyState::Damaged,
         ParsedSuperblock::Newer { major, features } => CopyState::Newer {
             major: *major,
             features: *features,
@@ -220,7 +215,7 @@ fn locate_superblocks<S: Storage>(storage: &S) -> (Vec<SuperblockPlace>, Option<
         let Some((newest, is_disputed)) = newest_of(storage, &places) else {
             let any = places
                 .iter()
-                .any(|place| place.found != ParsedSuperblock::Absent);
+                .any(|place| classify_copy(&place.found, None) != CopyState::Absent);
             if any && remains.is_empty() {
                 remains = places;
             }
@@ -261,12 +256,7 @@ fn newest_of<S: Storage>(storage: &S, places: &[SuperblockPlace]) -> Option<(Sup
         Err(error) => matches!(error, OpenError::TwoOwners { .. }),
     };
     let here = roots::majority_log_id(places).ok().flatten();
-    let whole = places.iter().filter_map(|place| match &place.found {
-        ParsedSuperblock::Valid(superblock) => Some(&**superblock),
-        ParsedSuperblock::Absent | ParsedSuperblock::Damaged | ParsedSuperblock::Newer { .. } => {
-            None
-        }
-    });
+    let whole = places.iter().filter_map(SuperblockPlace::superblock);
     let here = whole.filter(|superblock| here.is_none_or(|id| superblock.id == id));
     let newest = here.max_by_key(|superblock| recency_key(superblock))?;
     Some((newest.clone(), is_disputed))

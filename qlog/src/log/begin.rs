@@ -32,6 +32,16 @@ pub fn relabel<S>(log: &mut Recovered<S>, label: Cluster) {
     log.is_relabelled = true;
 }
 
+/// Makes the claim of `log` exceed `used`, an epoch that is known to have had an owner. Returns
+/// whether the log would not have done so anyway.
+pub fn claim_above<S>(log: &mut Recovered<S>, used: Epoch) -> bool {
+    let is_behind = used.is_possible() && used >= log.superblock.next_epoch();
+    if is_behind {
+        log.superblock.epoch_floor = used;
+    }
+    is_behind
+}
+
 impl<S: Storage> Recovered<S> {
     /// Starts a new epoch and returns a writable handle. From then on, the log ignores late writes
     /// by earlier owners.
@@ -39,13 +49,12 @@ impl<S: Storage> Recovered<S> {
     /// # Errors
     /// See [`ClaimError`].
     pub fn claim(self, claim: Claim) -> Result<Log<S>, ClaimError> {
-        let last = self.superblock.epoch;
-        self.claim_after(claim, last)
+        let epoch = self.superblock.next_epoch();
+        self.claim_epoch(claim, epoch)
     }
 
-    /// Like [`Self::claim`], but claims the epoch after `last`, which must not be below the log's
-    /// own last epoch.
-    pub(crate) fn claim_after(self, claim: Claim, last: Epoch) -> Result<Log<S>, ClaimError> {
+    /// Like [`Self::claim`], but claims `epoch`, which must be above the log's own.
+    pub(crate) fn claim_epoch(self, claim: Claim, epoch: Epoch) -> Result<Log<S>, ClaimError> {
         claim.fencing.check().map_err(ClaimError::Fenced)?;
         let scratch = self.shared.layout.scratch();
         self.storage
@@ -55,7 +64,7 @@ impl<S: Storage> Recovered<S> {
                 offset: scratch,
                 source,
             })?;
-        let superblock = self.next_superblock(&claim, last.next())?;
+        let superblock = self.next_superblock(&claim, epoch)?;
         self.flush_recovered_data()?;
         let is_intact = self.replacement.is_none();
         if is_intact {
@@ -153,6 +162,7 @@ impl<S: Storage> Recovered<S> {
             clean: None,
             parked: false,
             successor: None,
+            epoch_floor: Epoch(0),
             ..self.superblock.clone()
         })
     }
@@ -210,11 +220,6 @@ impl<S: Storage> Recovered<S> {
 }
 
 impl<S> Recovered<S> {
-    /// Returns the segment generation in which a newly claimed epoch would start.
-    pub(crate) fn next_start_generation(&self) -> Option<Generation> {
-        self.fresh_segment(&self.retained_extents(), self.segments_of_the_last_owner())
-    }
-
     /// Returns the segments in which the previous owner's in-flight writes may still land. These
     /// are that owner's last segment and any segment it may have been about to start.
     fn segments_of_the_last_owner(&self) -> RingSet {

@@ -24,7 +24,14 @@ pub fn create<S: Storage>(
     cluster: Cluster,
     progress: &mut dyn FnMut(u64),
 ) -> Result<LogId, CreateError> {
-    create_from(storage, format, cluster, Lsn(1), Guards::ALL_ON, progress)
+    create_from(
+        storage,
+        format,
+        cluster,
+        Origin::NEW,
+        Guards::ALL_ON,
+        progress,
+    )
 }
 
 /// Like [`create`], but with selected guards (safety checks) disabled. Tests use this to show that
@@ -39,15 +46,48 @@ pub fn create_with<S: Storage>(
     cluster: Cluster,
     guards: Guards,
 ) -> Result<LogId, CreateError> {
-    create_from(storage, format, cluster, Lsn(1), guards, &mut |_| {})
+    create_from(storage, format, cluster, Origin::NEW, guards, &mut |_| {})
 }
 
-/// Like [`create`], but the log's first record gets the LSN `first`.
+/// Like [`create`], but the new log's epochs exceed those of any log that it overwrites.
+///
+/// # Errors
+/// See [`create`].
+pub fn recreate<S: Storage>(
+    storage: &S,
+    format: Format,
+    cluster: Cluster,
+    progress: &mut dyn FnMut(u64),
+) -> Result<LogId, CreateError> {
+    let origin = Origin {
+        epoch_floor: roots::highest_epoch(storage),
+        ..Origin::NEW
+    };
+    create_from(storage, format, cluster, origin, Guards::ALL_ON, progress)
+}
+
+/// What a log takes over from an earlier one.
+#[derive(Clone, Copy)]
+pub(crate) struct Origin {
+    /// The LSN of the first record.
+    pub(crate) first: Lsn,
+    /// An epoch that the first claim must exceed.
+    pub(crate) epoch_floor: Epoch,
+}
+
+impl Origin {
+    pub(crate) const NEW: Self = Self {
+        first: Lsn(1),
+        epoch_floor: Epoch(0),
+    };
+}
+
+/// Like [`create`], but the log continues from `origin`.
 pub(crate) fn create_from<S: Storage>(
     storage: &S,
     format: Format,
     cluster: Cluster,
-    first: Lsn,
+    origin: Origin,
     guards: Guards,
     progress: &mut dyn FnMut(u64),
 ) -> Result<LogId, CreateError> {
@@ -104,11 +144,11 @@ pub(crate) fn create_from<S: Storage>(
         owner: crate::Owner::default(),
         incarnation: 0,
         start: Generation(0),
-        start_lsn: first,
+        start_lsn: origin.first,
         avoid: RingSet::default(),
         freed: RingSet::default(),
         objects: 0,
-        durable: first,
+        durable: origin.first,
         sealed: Vec::new(),
         catalogues: [None, None],
         clean: None,
@@ -116,6 +156,7 @@ pub(crate) fn create_from<S: Storage>(
         successor: None,
         annex: Vec::new(),
         term_details: Vec::new(),
+        epoch_floor: origin.epoch_floor,
     };
     superblocks::replace(storage, &layout, &superblock, guards)
         .map_err(|(offset, source)| CreateError::Write { offset, source })?;

@@ -28,8 +28,8 @@ pub(crate) mod test_write;
 pub(crate) mod verify;
 mod waiters;
 
-pub(crate) use create::create_from;
-pub use create::{create, create_with};
+pub(crate) use create::{Origin, create_from};
+pub use create::{create, create_with, recreate};
 pub(crate) use place::segments_to_keep_free;
 
 use crate::buffer::Aligned;

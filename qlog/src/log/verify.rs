@@ -2,7 +2,7 @@
 //! "Verification and repair".
 //!
 //! ```text
-//!   every second:   the frames that were written since
+//!   every second:   the next epoch's slot, and the frames that were written since
 //!   every pass:     superblock and catalogue ─► chunks ─► frames ─► unused end of the segment
 //! ```
 //!
@@ -10,16 +10,17 @@
 
 use super::{Log, Roots, superblocks};
 use crate::buffer::Aligned;
-use crate::error::OpenError;
-use crate::ids::{Generation, Lsn};
-use crate::layout::SUPERBLOCK_BYTES;
+use crate::claim::Owner;
+use crate::error::{ClaimError, OpenError};
+use crate::ids::{Epoch, Generation, Lsn};
+use crate::layout::{BANKS_PER_SLOT, Layout, SUPERBLOCK_BYTES};
 use crate::recover::WindowBuffers;
 use crate::recover::cursor::Cursor;
 use crate::recover::reader::{ExpectedHeader, SegmentReader, longest_write};
 use crate::segment::HEAD_BYTES;
 use crate::storage::{CheckedReads, Storage};
 use crate::sum::Sums;
-use crate::superblock::Extent;
+use crate::superblock::{Extent, ParsedSuperblock, Superblock};
 use crate::words::round_up;
 use std::fmt;
 use std::ops::Range;
@@ -92,6 +93,22 @@ pub enum Verdict {
     Intact,
     /// A step has found damage. It is found again until it is repaired.
     Damaged(Damage),
+    /// Another owner has claimed the log. The handle is poisoned.
+    Superseded(Rival),
+}
+
+/// A claim that is at least as new as a handle's own.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Rival {
+    epoch: Epoch,
+    owner: Owner,
+}
+
+impl fmt::Display for Rival {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (epoch, node) = (self.epoch, self.owner.node);
+        ClaimError::Lost { epoch, node }.fmt(f)
+    }
 }
 
 /// The next part that a pass reads.
@@ -122,6 +139,7 @@ pub struct Verifier {
     due: Duration,
     new_frames: Place,
     new_frames_due: Duration,
+    rival_due: Duration,
     pass: Option<Stage>,
     pass_due: Duration,
     /// Whether the pass has the next step. It alternates with the new frames, so neither starves.
@@ -142,6 +160,7 @@ impl Verifier {
                 cursor: None,
             },
             new_frames_due: Duration::ZERO,
+            rival_due: Duration::ZERO,
             pass: None,
             pass_due: FIRST_PASS_DELAY,
             is_turn_of_pass: false,
@@ -204,6 +223,16 @@ impl Verifier {
             roots: &roots,
             storage: &storage,
         };
+        if began >= self.rival_due {
+            self.rival_due = began + NEW_FRAMES_INTERVAL;
+            // A claim that skips epochs uses this slot too.
+            let slot = Layout::slot_of(log.epoch.next());
+            let later = reading.rival_at(log.layout().superblock(slot, 0, 0), BANKS_PER_SLOT);
+            storage.check()?;
+            if let Some(rival) = later {
+                return Ok(Some(reading.yield_to(rival)));
+            }
+        }
         match self.advance(&reading, began) {
             Ok(is_complete) => {
                 self.schedule(began, clock(), log.position().durable);
@@ -214,6 +243,12 @@ impl Verifier {
                 // EIO is a medium error only if another block can be read.
                 let _any_read_counts = reading.read(log.layout().scratch(), 1);
                 storage.check()?;
+                // Two claims that did not see each other have the same epoch and place.
+                if damage.part == Part::Superblock
+                    && let Some(rival) = reading.rival_at(damage.range.start, 1)
+                {
+                    return Ok(Some(reading.yield_to(rival)));
+                }
                 self.restart();
                 self.due = clock() + DAMAGE_PAUSE;
                 Ok(Some(Verdict::Damaged(damage)))
@@ -319,6 +354,30 @@ impl<S: Storage> Reading<'_, S> {
     fn check_sums(&self, part: Part, offset: u64, bytes: u32, sums: Sums) -> Result<(), Damage> {
         let seed = self.log.shared.object_seed(offset);
         self.check(part, offset, bytes.into(), |it| Sums::of(seed, it) == sums)
+    }
+
+    /// Returns another owner's claim in `count` adjacent places, unless its epoch is an earlier one.
+    fn rival_at(&self, first: u64, count: u64) -> Option<Rival> {
+        let (own, guards) = (&self.roots.superblock, self.log.shared.guards);
+        let spacing = own.format.superblock_spacing();
+        let bytes = self.read(first, spacing * count)?;
+        let step = usize::try_from(spacing).ok()?;
+        let mut places = bytes.chunks(step).zip((first..).step_by(step));
+        places.find_map(|(bytes, offset)| {
+            let ParsedSuperblock::Valid(found) = Superblock::parse(bytes, offset, guards) else {
+                return None;
+            };
+            let is_rival = found.id == own.id
+                && found.epoch >= own.epoch
+                && found.incarnation != own.incarnation;
+            let (epoch, owner) = (found.epoch, found.owner);
+            is_rival.then_some(Rival { epoch, owner })
+        })
+    }
+
+    fn yield_to(&self, rival: Rival) -> Verdict {
+        let _later_writes_report_it = self.log.fail(rival.to_string(), true);
+        Verdict::Superseded(rival)
     }
 
     fn roots(&self) -> Result<(), Damage> {

@@ -38,9 +38,8 @@ pub(crate) struct Chain {
     pub(crate) end: Option<Cursor>,
 }
 
-/// Replays the records after `covered`, walking every segment that holds any of them. `heads` holds
-/// either all segment heads or only the relevant heads. `spare` is a buffer that this function may
-/// reuse.
+/// Replays the records after `covered`, walking every segment that holds any of them. `spare` is a
+/// buffer that this function may reuse.
 #[expect(clippy::too_many_arguments, reason = "there are only three callers")]
 pub(crate) fn walk<S: Storage>(
     storage: &S,

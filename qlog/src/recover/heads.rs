@@ -65,16 +65,15 @@ pub(super) fn read_head<S: Storage>(storage: &S, shared: &LogContext, index: u32
 /// started next, and that segment's successor.
 const SUCCESSOR_DEPTH: usize = 2;
 
-/// Reads only the heads that recovery needs when the superblocks are intact. These are the heads of
-/// the last epoch's segments and of two levels of possible successors. The second level is needed
-/// because one lost frame may have filled a whole segment. Also prefetches the other parts of these
-/// segments that recovery will read.
-pub(super) fn read_relevant_heads<S: Storage>(
+/// Prefetches what recovery reads of the last epoch's segments and of two levels of possible
+/// successors, with adjacent parts in one command. The second level is needed because one lost
+/// frame may have filled a whole segment.
+pub(super) fn prefetch_last_epoch<S: Storage>(
     storage: &S,
     shared: &LogContext,
     superblock: &Superblock,
     prefetched: &mut PrefetchedRanges,
-) -> Vec<Option<Head>> {
+) {
     let layout = &shared.layout;
     let (len, block) = (layout.format().segment_bytes, layout.block());
     // Read a small segment completely. For a larger one read only the head, and leave the rest to
@@ -110,7 +109,7 @@ pub(super) fn read_relevant_heads<S: Storage>(
         // The actual next segment may differ from the segment that the writer would choose now.
         // Different segments were in use when the writer made its choice.
         let Some(next) = successor(superblock, &heads, current.0) else {
-            return heads;
+            return;
         };
         let in_use = current.1 | layout.ring_set([next.generation]);
         current = (next.generation, in_use);

@@ -107,9 +107,11 @@ fn second_copies(
     let parse = |(offset, bytes): (u64, &[u8])| {
         let found = Superblock::parse(&bytes[..SUPERBLOCK_BYTES], offset, Guards::ALL_ON);
         let is_regular = match &found {
-            ParsedSuperblock::Absent => bytes.iter().all(|byte| *byte == 0),
+            ParsedSuperblock::Absent => true,
             ParsedSuperblock::Valid(it) => it.id == known.id && it.format == known.format,
-            ParsedSuperblock::Damaged | ParsedSuperblock::Newer { .. } => false,
+            ParsedSuperblock::Overwritten
+            | ParsedSuperblock::Damaged
+            | ParsedSuperblock::Newer { .. } => false,
         };
         is_regular.then_some(SuperblockPlace { offset, found })
     };

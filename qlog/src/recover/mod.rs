@@ -291,30 +291,8 @@ pub fn open_with<S: Storage>(
     replay: &mut dyn Replay,
     guards: Guards,
 ) -> Result<Recovered<S>, OpenError> {
-    read(storage, replay, guards, false)
-}
-
-/// Like [`open`], but for salvage. The data passed to `replay` before recovery reaches the damage
-/// is valid, regardless of which part is damaged.
-///
-/// # Errors
-/// See [`OpenError`].
-pub(crate) fn open_for_salvage<S: Storage>(
-    storage: S,
-    replay: &mut dyn Replay,
-) -> Result<Recovered<S>, OpenError> {
-    read(storage, replay, Guards::ALL_ON, true)
-}
-
-fn read<S: Storage>(
-    storage: S,
-    replay: &mut dyn Replay,
-    guards: Guards,
-    all_heads: bool,
-) -> Result<Recovered<S>, OpenError> {
-    let found = CheckedReads::run_checked_pass(&storage, |storage| {
-        read_checked(storage, replay, guards, all_heads)
-    })?;
+    let found =
+        CheckedReads::run_checked_pass(&storage, |storage| read_checked(storage, replay, guards))?;
     Ok(found.with_storage(storage))
 }
 
@@ -322,21 +300,14 @@ fn read_checked(
     storage: &CheckedReads<'_>,
     replay: &mut dyn Replay,
     guards: Guards,
-    all_heads: bool,
 ) -> Result<Recovered<()>, OpenError> {
     let mut notes = Vec::new();
-    let superblock = roots::read_newest_superblock(storage, guards, &mut notes)?;
+    let superblock = roots::read_superblock_to_follow(storage, guards, &mut notes)?;
     let shared = LogContext::of(&superblock, guards);
-    // Read all segment heads if any superblock is damaged, because the newest superblocks may have
-    // been lost.
-    let all_heads = all_heads || !notes.is_empty();
     let read_heads = || {
         let mut prefetched = PrefetchedRanges::default();
-        let heads = if all_heads {
-            heads::read_heads(storage, &shared)
-        } else {
-            heads::read_relevant_heads(storage, &shared, &superblock, &mut prefetched)
-        };
+        heads::prefetch_last_epoch(storage, &shared, &superblock, &mut prefetched);
+        let heads = heads::read_heads(&prefetched.overlay(storage), &shared);
         (heads, prefetched)
     };
     let (found, (heads, prefetched)) = std::thread::scope(|scope| {
@@ -369,7 +340,7 @@ fn read_checked(
         heads,
         spare,
     )?;
-    let recovered = Recovered {
+    Ok(Recovered {
         storage: (),
         shared,
         superblock,
@@ -384,9 +355,7 @@ fn read_checked(
         notes,
         replacement: None,
         is_relabelled: false,
-    };
-    recovered.check_for_lost_epoch(&prefetched.overlay(storage))?;
-    Ok(recovered)
+    })
 }
 
 /// Replays the log from the newest intact checkpoint. Salvage uses this after [`open`] has rejected
@@ -502,21 +471,6 @@ impl Recovered<()> {
             notes: self.notes,
             replacement: self.replacement,
             is_relabelled: self.is_relabelled,
-        }
-    }
-
-    /// Checks for a later epoch whose superblocks were all lost. One read suffices, because the
-    /// lost epoch would have started in the segment where a new epoch would start now. Only an even
-    /// later epoch could have overwritten that segment.
-    fn check_for_lost_epoch(&self, storage: &impl Storage) -> Result<(), OpenError> {
-        let Some(next) = self.next_start_generation() else {
-            return Ok(());
-        };
-        let index = self.shared.layout.ring_index(next);
-        let head = heads::read_head(storage, &self.shared, index);
-        match heads::unknown_epoch_error(&self.shared, &self.superblock, &[head]) {
-            Some(ahead) => Err(ahead.into()),
-            None => Ok(()),
         }
     }
 }

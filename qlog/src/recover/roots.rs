@@ -12,9 +12,9 @@ use super::{LogContext, Note};
 use crate::buffer::Aligned;
 use crate::error::OpenError;
 use crate::guards::Guards;
-use crate::ids::LogId;
+use crate::ids::{Epoch, LogId};
 use crate::layout::{
-    BANKS_PER_SLOT, COPIES_PER_BANK, SUPERBLOCK_BYTES, SUPERBLOCK_SLOTS, superblock_offset,
+    BANKS_PER_SLOT, COPIES_PER_BANK, Layout, SUPERBLOCK_BYTES, SUPERBLOCK_SLOTS, superblock_offset,
 };
 use crate::storage::Storage;
 use crate::superblock::{ParsedSuperblock, Superblock};
@@ -25,6 +25,19 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct SuperblockPlace {
     pub(crate) offset: u64,
     pub(crate) found: ParsedSuperblock,
+}
+
+impl SuperblockPlace {
+    /// Returns the superblock here, if it is intact.
+    pub(crate) fn superblock(&self) -> Option<&Superblock> {
+        match &self.found {
+            ParsedSuperblock::Valid(superblock) => Some(superblock),
+            ParsedSuperblock::Absent
+            | ParsedSuperblock::Overwritten
+            | ParsedSuperblock::Damaged
+            | ParsedSuperblock::Newer { .. } => None,
+        }
+    }
 }
 
 /// Returns the superblock that is in effect.
@@ -54,6 +67,29 @@ pub(crate) fn read_newest_superblock<S: Storage>(
         return Err(OpenError::NotALog);
     }
     Err(OpenError::NoSuperblock { remains })
+}
+
+/// Like [`read_newest_superblock`], for a reader that may claim the log. If both copies of a bank in
+/// the next epoch's slot are damaged, they may have been a claim, whose epoch must not be repeated.
+pub(crate) fn read_superblock_to_follow<S: Storage>(
+    storage: &S,
+    guards: Guards,
+    notes: &mut Vec<Note>,
+) -> Result<Superblock, OpenError> {
+    let mut superblock = read_newest_superblock(storage, guards, notes)?;
+    let (layout, next) = (
+        LogContext::of(&superblock, guards).layout,
+        superblock.next_epoch(),
+    );
+    let is_lost = |bank| {
+        let offset_of = |copy| layout.superblock(Layout::slot_of(next), bank, copy);
+        let mut offsets = (0..COPIES_PER_BANK).map(offset_of);
+        offsets.all(|offset| notes.contains(&Note::SuperblockCopy { offset }))
+    };
+    if (0..BANKS_PER_SLOT).any(is_lost) {
+        superblock.epoch_floor = next;
+    }
+    Ok(superblock)
 }
 
 /// Checks that the region has not shrunk. If it has grown, rereads the second copy of each
@@ -89,9 +125,12 @@ fn check_region<S: Storage>(
     }
     // Report each superblock copy that is damaged or belongs to another log.
     for place in &places {
-        let foreign =
-            matches!(&place.found, ParsedSuperblock::Valid(it) if it.id != chosen.superblock.id);
-        if foreign || place.found == ParsedSuperblock::Damaged {
+        let is_damaged = match &place.found {
+            ParsedSuperblock::Valid(it) => it.id != chosen.superblock.id,
+            ParsedSuperblock::Damaged | ParsedSuperblock::Overwritten => true,
+            ParsedSuperblock::Absent | ParsedSuperblock::Newer { .. } => false,
+        };
+        if is_damaged {
             notes.push(Note::SuperblockCopy {
                 offset: place.offset,
             });
@@ -169,23 +208,36 @@ pub(crate) fn read_lineage<S: Storage>(storage: &S, newest: &Superblock) -> Vec<
     lineage
 }
 
+/// Reads the superblock locations of every possible block size.
+fn read_places_of_any_log<S: Storage>(storage: &S) -> impl Iterator<Item = SuperblockPlace> {
+    let smallest = (SUPERBLOCK_BYTES as u64).max(u64::from(storage.block_bytes()));
+    std::iter::successors(Some(smallest), |place| Some(place * 2))
+        .take_while(|place| *place <= 1 << 16)
+        .flat_map(|place| read_places(storage, place, Guards::ALL_ON))
+}
+
 /// Returns the offsets of all superblocks, even damaged ones, for any block size. The newest comes
 /// last.
 pub(crate) fn occupied_offsets<S: Storage>(storage: &S) -> Vec<u64> {
     let mut found = BTreeSet::new();
-    let mut place = (SUPERBLOCK_BYTES as u64).max(u64::from(storage.block_bytes()));
-    while place <= 1 << 16 {
-        for place in read_places(storage, place, Guards::ALL_ON) {
-            let age = match &place.found {
-                ParsedSuperblock::Absent => continue,
-                ParsedSuperblock::Damaged | ParsedSuperblock::Newer { .. } => None,
-                ParsedSuperblock::Valid(superblock) => Some((superblock.epoch, superblock.number)),
-            };
-            found.insert((age, place.offset));
-        }
-        place *= 2;
+    for place in read_places_of_any_log(storage) {
+        let age = match &place.found {
+            ParsedSuperblock::Absent | ParsedSuperblock::Overwritten => continue,
+            ParsedSuperblock::Damaged | ParsedSuperblock::Newer { .. } => None,
+            ParsedSuperblock::Valid(superblock) => Some((superblock.epoch, superblock.number)),
+        };
+        found.insert((age, place.offset));
     }
     found.into_iter().map(|(_, offset)| offset).collect()
+}
+
+/// Returns the highest epoch that any intact superblock in the region knows of, or 0.
+pub(crate) fn highest_epoch<S: Storage>(storage: &S) -> Epoch {
+    let epochs = read_places_of_any_log(storage).filter_map(|place| {
+        let superblock = place.superblock()?;
+        Some(superblock.epoch.max(superblock.epoch_floor))
+    });
+    epochs.max().unwrap_or_default()
 }
 
 /// The superblock with the highest epoch and sequence number, and a rival claim of that epoch.
@@ -282,7 +334,10 @@ pub(crate) fn choose_newest_superblock(
                 });
             }
             ParsedSuperblock::Valid(it) if Some(it.id) == id => valid.push(&**it),
-            ParsedSuperblock::Absent | ParsedSuperblock::Damaged | ParsedSuperblock::Valid(_) => {}
+            ParsedSuperblock::Absent
+            | ParsedSuperblock::Overwritten
+            | ParsedSuperblock::Damaged
+            | ParsedSuperblock::Valid(_) => {}
         }
     }
     valid.sort_by_key(|superblock| Reverse((superblock.epoch, superblock.number)));

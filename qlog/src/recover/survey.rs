@@ -104,7 +104,8 @@ impl<S: Storage> Survey<S> {
 }
 
 fn read(storage: &CheckedReads<'_>, replay: &mut dyn Replay) -> Result<Survey<()>, OpenError> {
-    let mut superblock = roots::read_newest_superblock(storage, Guards::ALL_ON, &mut Vec::new())?;
+    let mut superblock =
+        roots::read_superblock_to_follow(storage, Guards::ALL_ON, &mut Vec::new())?;
     let shared = LogContext::of(&superblock, Guards::ALL_ON);
     let checkpoint = state::newest_intact_checkpoint(storage, &shared, &superblock);
     if let Some((upto, bytes)) = &checkpoint {

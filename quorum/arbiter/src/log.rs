@@ -9,8 +9,9 @@
 
 use crate::arbiter::{Fenced, Ownership, Stage};
 use crate::host::now;
+use crate::internal::epoch_file::EpochFile;
 use crate::internal::wall_clock::wall_ms_at;
-use qlog::internal::{Claimant, record_term};
+use qlog::internal::{Claimant, claim_above, last_term, record_term};
 use qlog::{Claim, ClaimError, Fencing, Log, OpenError, Owner, Proof, Recovered, Replay, Storage};
 use quorum_protocol::times::Times;
 use std::io;
@@ -123,24 +124,40 @@ pub fn claim<'a, S: Storage, R: Replay>(
     node: u32,
     replay: impl FnMut() -> R,
 ) -> Result<Claimed<S, R>, LogError> {
-    claim_advertising(storage, ownership, cluster.into(), node, &[], replay)
+    let (cluster, epochs) = (cluster.into(), EpochFile::NONE);
+    Ok(claim_on_host(storage, ownership, cluster, node, &[], &epochs, replay)?.0)
 }
 
-/// Like [`claim`], and shows `value` to the log's readers.
-pub(crate) fn claim_advertising<S: Storage, R: Replay>(
+/// Like [`claim`], but shows `value` to the log's readers, and exceeds every epoch that this host
+/// has seen. Also returns a warning if the log has gone back, or if the epoch was not stored.
+#[doc(hidden)]
+pub fn claim_on_host<S: Storage, R: Replay>(
     mut storage: impl FnMut() -> io::Result<S>,
     ownership: &Ownership,
     cluster: ExpectedCluster<'_>,
     node: u32,
     value: &[u8],
+    epochs: &EpochFile,
     mut replay: impl FnMut() -> R,
-) -> Result<Claimed<S, R>, LogError> {
+) -> Result<(Claimed<S, R>, Option<String>), LogError> {
+    let (seen, mut warning) = (epochs.highest().unwrap_or_default(), None);
     let open = || {
         let mut replayed = replay();
-        Ok((qlog::open(storage()?, &mut replayed)?, replayed))
+        let mut found = qlog::open(storage()?, &mut replayed)?;
+        if claim_above(&mut found, seen) {
+            warning = Some(format!(
+                "the log was replaced by an older one: it ends with epoch {}, but this host has \
+                 seen epoch {seen}, so the epochs continue above that. Find out what restored or \
+                 recreated the log, and whether it has restored other data too",
+                found.epoch()
+            ));
+        }
+        Ok((found, replayed))
     };
     let proof = Fencing::Proved(Arc::new(ownership.clone()));
-    claim_with_proof(open, ownership, &proof, cluster, node, value)
+    let claimed = claim_with_proof(open, ownership, &proof, cluster, node, value)?;
+    let stored = epochs.raise_to(claimed.log.epoch());
+    Ok((claimed, warning.or(stored.err())))
 }
 
 /// Like [`claim`], for the cluster service, with a custom function that opens the log.
@@ -162,32 +179,41 @@ fn claim_with_proof<S: Storage, R>(
     node: u32,
     value: &[u8],
 ) -> Result<Claimed<S, R>, LogError> {
+    repeat_while_transient(ownership, || {
+        let (mut found, replay) = open()?;
+        let mut facts = ownership.facts().claimed_at(now());
+        // A disk that has let two nodes hold it would also let them take turns with its log.
+        if let (Some((id, epoch)), Some(term)) = (facts.claimed, last_term(&found))
+            && id == found.id()
+            && term.last_epoch >= epoch
+            && term.claimant.term_id != facts.id
+        {
+            let (epoch, node) = (term.last_epoch, term.claimant.node);
+            return Err(ClaimError::Lost { epoch, node }.into());
+        }
+        let (id, observed) = (found.id(), facts.observations());
+        record_term(&mut found, claimant(ownership, node), observed, value);
+        let (log, notes) = begin_log_epoch(found, ownership, proof, cluster, node)?;
+        facts.claimed = Some((id, log.epoch()));
+        ownership.set_facts(facts);
+        Ok(Claimed { log, replay, notes })
+    })
+}
+
+/// Runs `attempt`, and after a failure that may pass, again once ownership has been proved anew.
+#[doc(hidden)]
+pub fn repeat_while_transient<T>(
+    ownership: &Ownership,
+    mut attempt: impl FnMut() -> Result<T, LogError>,
+) -> Result<T, LogError> {
     let mut tries = CLAIM_ATTEMPTS_MAX;
     loop {
         let seen = ownership.proved_until();
         ownership.check()?;
-        let error = match open() {
-            Ok((mut found, replayed)) => {
-                let facts = ownership.facts().claimed_at(now());
-                let observed = facts.observations();
-                record_term(&mut found, claimant(ownership, node), observed, value);
-                match begin_log_epoch(found, ownership, proof, cluster, node) {
-                    Ok((log, notes)) => {
-                        ownership.set_facts(facts);
-                        return Ok(Claimed {
-                            log,
-                            replay: replayed,
-                            notes,
-                        });
-                    }
-                    Err(error) => error,
-                }
-            }
-            Err(error) => error,
-        };
         tries -= 1;
-        if tries == 0 || !is_transient(&error) {
-            return Err(error);
+        match attempt() {
+            Err(error) if tries > 0 && is_transient(&error) => {}
+            result => return result,
         }
         ownership.wait_for_proof_beyond(seen)?;
     }

@@ -34,8 +34,6 @@ struct Previous {
     code: u8,
     /// The unique name of the disk, once an attempt has contended for it.
     disk: Option<String>,
-    /// The epoch of the last claim of the log, or 0.
-    epoch: u64,
 }
 
 impl Previous {
@@ -134,18 +132,12 @@ pub(super) fn known_disk() -> Option<String> {
     Previous::read()?.disk
 }
 
-/// Returns the last epoch that an earlier attempt has claimed, or 0.
-pub(super) fn known_epoch() -> u64 {
-    Previous::read().map_or(0, |previous| previous.epoch)
-}
-
 /// Executes this same program, even if an upgrade has replaced its file.
 fn execute_again(exit: Exit, disk: Option<String>) -> Failure {
     let previous = serde_json::json!(Previous {
         pid: std::process::id(),
         code: exit.code(),
         disk,
-        epoch: super::epochs::last_claimed(),
     });
     let c_string = |text: OsString| CString::new(text.into_vec()).ok();
     let arguments: Vec<_> = std::env::args_os().filter_map(c_string).collect();

@@ -15,6 +15,14 @@ use std::time::Duration;
 /// Longer pauses wait for a round instead, so that the disk is closed as soon as the term ends.
 const SLEEP_MAX: Duration = Duration::from_millis(100);
 
+/// What reading the log back has found.
+pub(super) enum Finding {
+    /// Damage, or a failure to read or repair the log.
+    Damage(String),
+    /// A later claim, which may also be this node's own.
+    Superseded,
+}
+
 /// Starts the verifying threads, each of which ends with its log.
 #[derive(Clone, Default)]
 pub(super) struct LogVerifier {
@@ -34,7 +42,7 @@ impl LogVerifier {
         checkpoint: Option<(Lsn, Vec<u8>)>,
         ownership: Ownership,
         lun: Option<Lun>,
-        report: impl Fn(String) + Send + 'static,
+        report: impl Fn(Finding) + Send + 'static,
     ) -> io::Result<()> {
         // A failed read of the log's own storage would prevent the hand-over mark.
         let reader = lun.as_ref().map(Lun::reader);
@@ -56,11 +64,13 @@ impl LogVerifier {
                 match read_back.step(&log, reader, || checkpoint.clone()) {
                     Ok(None) => {}
                     Ok(Some(Outcome::Intact)) => has_failed = false,
-                    Ok(Some(outcome)) => report(outcome.to_string()),
+                    Ok(Some(Outcome::Superseded(_))) => return report(Finding::Superseded),
+                    Ok(Some(outcome)) => report(Finding::Damage(outcome.to_string())),
                     Err(_) if has_failed || ownership.check().is_err() => {}
                     Err(why) => {
                         has_failed = true;
-                        report(format!("cannot verify or repair the log: {why}"));
+                        let text = format!("cannot verify or repair the log: {why}");
+                        report(Finding::Damage(text));
                     }
                 }
             }

@@ -6,6 +6,7 @@
 //! * [`mount`]: the file system that the owner mounts (`--mount`).
 //! * [`site`], [`command_record`]: what the next start needs to clean up after a kill.
 //! * [`quorum_log`]: the log that the owner claims and parks in (`--log`).
+//! * [`log_placement`]: refusing a log that other nodes cannot share.
 //! * [`other_times`], [`retime`]: refusing a log with other times, and `qctl log retime`.
 //! * [`erasing`]: the advice for a disk with the signature of other cluster software.
 //! * [`events`]: the name, fields and message of every event.
@@ -18,11 +19,11 @@
 
 mod again;
 mod command_record;
-mod epochs;
 mod erasing;
 mod event_text;
 mod events;
 mod live_status;
+mod log_placement;
 mod log_verifier;
 mod mount;
 mod other_times;

@@ -3,17 +3,18 @@
 //!
 //! Log I/O can block, so it runs on separate threads that report to the session.
 
-use super::log_verifier::LogVerifier;
+use super::log_verifier::{Finding, LogVerifier};
 use super::other_times::Contender;
 use super::standby_thread::StandbyThread;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
 use qlog::internal::{End, MarkWatch, record_end, record_successor};
 use qlog::storage::FileStorage;
-use qlog::{Entry, Log, Lsn, OpenError, Replay, Root, Storage};
+use qlog::{ClaimError, Entry, Log, Lsn, OpenError, Replay, Root, Storage};
 use quorum_arbiter::arbiter::{Ownership, QuorumLog};
+use quorum_arbiter::internal::epoch_file::EpochFile;
 use quorum_arbiter::internal::hand_over::Successor;
-use quorum_arbiter::log::{Claimed, ExpectedCluster, LogError, ParkError, claim};
+use quorum_arbiter::log::{Claimed, ExpectedCluster, LogError, ParkError, claim_on_host};
 use quorum_arbiter::lun::Lun;
 use quorum_protocol::arbitration::NodeNumber;
 use quorum_protocol::arbitration::internal::is_mark_for;
@@ -81,6 +82,7 @@ pub(super) struct Claim {
     pub(super) records: u64,
     pub(super) next: Lsn,
     pub(super) notes: Vec<String>,
+    pub(super) warning: Option<String>,
 }
 
 impl LogAccess {
@@ -186,11 +188,12 @@ impl LogAccess {
     }
 
     /// Claims the log on a separate thread and passes the result to `on_done`. From then on,
-    /// `on_damage` receives what reading the log back has found.
+    /// `on_finding` receives what reading the log back has found.
     pub(super) fn claim(
         &self,
         ownership: Ownership,
-        on_damage: impl Fn(String) + Send + 'static,
+        epochs: EpochFile,
+        on_finding: impl Fn(Finding) + Send + 'static,
         on_done: impl FnOnce(Result<Claim, LogError>) + Send + 'static,
     ) {
         let (backing, cluster) = (self.backing.clone(), self.cluster.clone());
@@ -202,23 +205,26 @@ impl LogAccess {
                 name: &cluster,
                 times: Some(&times),
             };
-            let claimed = claim(
+            let claimed = claim_on_host(
                 storage,
                 &ownership,
                 wanted,
                 u32::from(node),
+                &[],
+                &epochs,
                 ReplayCounter::default,
             );
-            on_done(claimed.map(|Claimed { log, replay, notes }| {
+            on_done(claimed.map(|(Claimed { log, replay, notes }, warning)| {
                 let mut claim = Claim {
                     next: log.position().next,
                     log: Arc::new(log),
                     checkpoint: replay.checkpoint.as_ref().map_or(Lsn(0), |(upto, _)| *upto),
                     records: replay.records,
                     notes: notes.iter().map(ToString::to_string).collect(),
+                    warning,
                 };
                 let started =
-                    verifier.start(&claim.log, replay.checkpoint, ownership, lun, on_damage);
+                    verifier.start(&claim.log, replay.checkpoint, ownership, lun, on_finding);
                 if let Err(why) = started {
                     claim.notes.push(format!("the log is not read back: {why}"));
                 }
@@ -321,6 +327,14 @@ pub(super) fn unusable_log_error(
         LogError::Fenced(_) => (
             Exit::Lost,
             "qctl disk show   (shows who holds the disk)".to_owned(),
+        ),
+        LogError::Claim(ClaimError::Lost { .. }) => (
+            Exit::Foreign,
+            format!(
+                "the disk has let two nodes hold it, as gateways with separate reservations do; \
+                 stop the other nodes, and test it between two hosts: qctl disk check {} --with HOST",
+                quoted(disk)
+            ),
         ),
         LogError::Storage(_) | LogError::Claim(_) => (
             Exit::CannotOpen,

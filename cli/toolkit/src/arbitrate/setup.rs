@@ -15,6 +15,7 @@ use crate::common::output::print_warning;
 use crate::common::words::quoted;
 use quorum_arbiter::arbiter::{Settings, WatchdogOptions};
 use quorum_arbiter::internal::advice::unmount_caution;
+use quorum_arbiter::internal::epoch_file::EpochFile;
 use quorum_arbiter::internal::exclusion::PendingProof;
 use quorum_arbiter::internal::setup::{
     self, ExpectedDisk, Guards, LocalUse, OPEN_TIMEOUT, ReadyDisk, SessionLocks, SetupError,
@@ -49,6 +50,8 @@ pub(super) struct Setup {
     pub(super) site: Site,
     /// The quorum log.
     pub(super) log: Option<LogAccess>,
+    /// The highest epoch that this host has seen in that log.
+    pub(super) epochs: EpochFile,
     /// The first event.
     pub(super) started: What,
     /// Notes to show the user at the start.
@@ -123,6 +126,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
             node
         }
     };
+    super::log_placement::check(args, disk, simulated_host_dir(args).is_some())?;
     let log = args
         .log
         .as_ref()
@@ -146,6 +150,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     Ok(Setup {
         started: start_event(args, disk, &settings, mode, &why),
         site: site(args, disk)?,
+        epochs: EpochFile::of(disk, &args.cluster, &settings, host.is_some()),
         settings,
         log,
         remarks,

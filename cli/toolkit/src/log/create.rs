@@ -43,7 +43,8 @@ A destination that contains data (a file system, a partition table, a member of
 LVM, md, ZFS or LUKS, another log, or unrecognised data) is overwritten only
 with --yes. A destination that is in use on this host (mounted, used as swap,
 held by another device, or backing a loop device) is never overwritten. A disk
-of other cluster software also needs --accept-shared-content.
+of other cluster software also needs --accept-shared-content. The epochs of the
+new log continue above those of a log that it overwrites.
 
 Examples:
   qctl log create /var/lib/quorum.log --size 64MiB --cluster alpha
@@ -105,7 +106,7 @@ impl Args {
             name: self.cluster.clone(),
             times,
         };
-        let made = qlog::create(&storage, format, cluster, &mut |done| {
+        let made = qlog::internal::recreate(&storage, format, cluster, &mut |done| {
             bar.set_progress(done, format.region_bytes);
         });
         drop(bar);

@@ -3,6 +3,7 @@
 use super::Ownership;
 use crate::internal::wall_clock::wall_ms_at;
 use qlog::internal::{Observations, Pauses, Sighting};
+use qlog::{Epoch, LogId};
 use quorum_protocol::Instant;
 use quorum_protocol::arbitration::Event;
 use scsi::reservation::{Key, Reservation};
@@ -13,6 +14,8 @@ use std::hash::{BuildHasher, RandomState};
 pub(crate) struct TermFacts {
     /// Random bits by which a log recognises a further claim of this term.
     pub(crate) id: u64,
+    /// The log that this term has claimed last, and the epoch of that claim.
+    pub(crate) claimed: Option<(LogId, Epoch)>,
     pauses: Pauses,
     /// The start of a pause that no claim has recorded yet. Work stays frozen until one does.
     paused_since: Option<Instant>,
@@ -24,6 +27,7 @@ impl TermFacts {
     pub(super) fn new(challenges: &Challenges) -> Self {
         Self {
             id: RandomState::new().hash_one(()),
+            claimed: None,
             pauses: Pauses::default(),
             paused_since: None,
             predecessor: challenges.last_defended,

@@ -7,6 +7,7 @@ use super::stopwatch::Stopwatch;
 use super::term::Message;
 use super::{Builder, Error, ErrorKind};
 use crate::arbiter::{Arbiter, ContendOptions, QuorumLog, Settings};
+use crate::internal::epoch_file::EpochFile;
 use crate::internal::setup::{self, ExpectedDisk, Guards, LocalUse, SessionLocks, SharedContent};
 use crate::log::ExpectedCluster;
 use crate::lun::{Lun, LunReader};
@@ -27,6 +28,7 @@ pub(super) struct Candidate {
     /// The name in the log and behind the keys. Its prefix keeps a cluster of the same name out.
     pub(super) label: String,
     pub(super) settings: Settings,
+    pub(super) epochs: EpochFile,
     pub(super) events: Events,
     pub(super) latest_term: Mutex<Option<Sender<Message>>>,
     pub(super) callbacks: Callbacks,
@@ -52,15 +54,18 @@ impl Candidate {
             .map_err(Error::from_setup)?;
         let settings = setup::settings(&disk, config, options.simulated_host.as_deref());
         let follower_stopwatch = Stopwatch::new(options.health_timeout);
+        let settings = settings.map_err(Error::from_setup)?;
+        let epochs = EpochFile::of(&disk, &label, &settings, options.simulated_host.is_some());
         let candidate = Self {
-            settings: settings.map_err(Error::from_setup)?,
+            settings,
             events: Events::start(&options)?,
             latest_term: Mutex::default(),
             callbacks: Callbacks::new(),
             fetcher_stopwatch: follower_stopwatch.sibling(),
             follower_stopwatch,
             is_retrying_replay: AtomicBool::new(false),
-            has_seen_log: AtomicBool::new(false),
+            has_seen_log: AtomicBool::new(epochs.highest().is_some()),
+            epochs,
             label,
             options,
         };
@@ -87,8 +92,11 @@ impl Candidate {
     pub(super) fn check_contents(&self, lun: &Lun) -> Result<Contents, Error> {
         let had_log = self.has_seen_log.load(Ordering::SeqCst);
         let contents = log_format::inspect(lun, self.expected_log(), self.options.log_bytes)?;
-        if contents == Contents::OwnLog {
+        if let Contents::OwnLog(epoch) = contents {
             self.remember_log();
+            if let Err(warning) = self.epochs.raise_to(epoch) {
+                self.events.emit(Level::Warning, warning);
+            }
         } else if had_log {
             return Err(self.lost_log());
         } else if !self.options.creates_log {
@@ -101,8 +109,10 @@ impl Candidate {
 
     pub(super) fn lost_log(&self) -> Error {
         let why = format!("{} has lost its log, and is blank", self.options.disk);
-        let advice = "restore the disk, or open the election again to begin with an empty state";
-        Error::new(ErrorKind::NoLog, why).advise(advice)
+        Error::new(ErrorKind::NoLog, why).advise(
+            "restore the disk, or begin with an empty state: `qctl log create DISK --cluster \
+             election:NAME`",
+        )
     }
 
     /// Forbids a new log from now on, because it would repeat states and fencing numbers.

@@ -240,6 +240,9 @@ impl Error {
                 Self::unavailable(error)
             }
             LogError::Open(error) => Self::from_read(error),
+            LogError::Claim(ClaimError::Lost { .. }) => Self::new(ErrorKind::BadLog, error).advise(
+                "the disk has let two nodes hold it; test it with `qctl disk check --with`",
+            ),
             LogError::Claim(_) => Self::new(ErrorKind::BadLog, error).advise(VERIFY),
             LogError::Foreign { .. } => {
                 Self::new(ErrorKind::InUse, error).advise("correct the name, or use another disk")

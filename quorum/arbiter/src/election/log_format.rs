@@ -8,7 +8,7 @@ use crate::arbiter::Ownership;
 use crate::block::content::{self, WINDOW_BYTES};
 use crate::log::{ExpectedCluster, LogError};
 use crate::lun::Lun;
-use qlog::{Cluster, Format, OpenError, Storage};
+use qlog::{Cluster, Epoch, Format, OpenError, Storage};
 use quorum_protocol::arbitration::Mode;
 use quorum_protocol::times::internal::describe_label;
 use std::io;
@@ -19,7 +19,8 @@ pub(super) const LOG_BYTES: u64 = 32 << 20;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Contents {
     Blank,
-    OwnLog,
+    /// The expected log, with its last epoch.
+    OwnLog(Epoch),
 }
 
 /// Reads the disk, and refuses anything but zeros and the expected log.
@@ -29,16 +30,16 @@ pub(super) fn inspect(
     log_bytes: u64,
 ) -> Result<Contents, Error> {
     let reader = lun.reader();
-    if has_log(&reader, expected)? {
-        return Ok(Contents::OwnLog);
+    if let Some(epoch) = last_epoch(&reader, expected)? {
+        return Ok(Contents::OwnLog(epoch));
     }
     format_for(&reader, log_bytes)?;
     let Some(what) = find_data(&reader, log_bytes).map_err(Error::unavailable)? else {
         return Ok(Contents::Blank);
     };
     // Another node may have created the log meanwhile.
-    if has_log(&reader, expected)? {
-        return Ok(Contents::OwnLog);
+    if let Some(epoch) = last_epoch(&reader, expected)? {
+        return Ok(Contents::OwnLog(epoch));
     }
     Err(occupied_by(what))
 }
@@ -60,10 +61,10 @@ pub(super) fn create(
     Ok(())
 }
 
-fn has_log(disk: &impl Storage, expected: ExpectedCluster<'_>) -> Result<bool, Error> {
+fn last_epoch(disk: &impl Storage, expected: ExpectedCluster<'_>) -> Result<Option<Epoch>, Error> {
     match qlog::peek(disk) {
-        Ok(root) => check_label(&root.cluster, expected).map(|()| true),
-        Err(OpenError::NotALog) => Ok(false),
+        Ok(root) => check_label(&root.cluster, expected).map(|()| Some(root.epoch)),
+        Err(OpenError::NotALog) => Ok(None),
         Err(error) => Err(Error::from_read(error)),
     }
 }

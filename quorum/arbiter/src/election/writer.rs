@@ -49,7 +49,7 @@ pub(super) struct Claim {
 pub(super) struct Writer<S> {
     candidate: Arc<Candidate>,
     lun: Lun,
-    contents: Contents,
+    was_blank: bool,
     queue: Arc<Queue<S>>,
     term: Sender<Message>,
     open: Option<OpenLog<S>>,
@@ -78,7 +78,7 @@ impl<S: State> Writer<S> {
         Self {
             candidate,
             lun,
-            contents,
+            was_blank: contents == Contents::Blank,
             queue,
             term,
             open: None,
@@ -138,16 +138,17 @@ impl<S: State> Writer<S> {
         let storage = || Ok(self.lun.owned_by(ownership.clone()));
         let (expected, node) = (self.candidate.expected_log(), self.candidate.options.node);
         self.queue.stopwatch.count_apply_as(Call::Replay);
-        let claimed = log::claim_advertising(
+        let claimed = log::claim_on_host(
             storage,
             &ownership,
             expected,
             node.into(),
             &self.candidate.options.advertised,
+            &self.candidate.epochs,
             StateReplay::<Timed<S>>::default,
         );
-        let log::Claimed { log, replay, notes } = claimed.map_err(Error::from_log)?;
-        for note in notes {
+        let (log::Claimed { log, replay, notes }, warning) = claimed.map_err(Error::from_log)?;
+        for note in notes.iter().map(ToString::to_string).chain(warning) {
             self.candidate.events.emit(Level::Warning, note);
         }
         let state = replay
@@ -173,9 +174,7 @@ impl<S: State> Writer<S> {
 
     fn create_log_if_blank(&mut self, ownership: &Ownership) -> Result<(), Error> {
         let candidate = &self.candidate;
-        if self.contents == Contents::Blank
-            && candidate.check_contents(&self.lun)? == Contents::Blank
-        {
+        if self.was_blank && candidate.check_contents(&self.lun)? == Contents::Blank {
             let label = Cluster {
                 name: candidate.label.clone(),
                 times: candidate.times().to_bytes(),
@@ -183,7 +182,7 @@ impl<S: State> Writer<S> {
             log_format::create(&self.lun, ownership, label, candidate.options.log_bytes)?;
             candidate.events.emit(Level::Info, "created the log");
         }
-        self.contents = Contents::OwnLog;
+        self.was_blank = false;
         Ok(())
     }
 
@@ -348,6 +347,10 @@ impl<S: State> Writer<S> {
                 self.report(Message::WriteSucceeded);
             }
             None | Some(Outcome::Intact) => {}
+            // The next claim decides whether the term can continue.
+            Some(outcome @ Outcome::Superseded(_)) => {
+                return Err(Error::unavailable(outcome.to_string()));
+            }
             Some(outcome) => self.candidate.events.emit(Level::Warning, outcome),
         }
         Ok(())

@@ -9,6 +9,7 @@ pub mod children;
 pub mod classify;
 pub mod descriptors;
 pub mod disk_fit;
+pub mod epoch_file;
 pub mod exclusion;
 pub mod exit;
 pub mod files;

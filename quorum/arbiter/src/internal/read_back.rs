@@ -4,7 +4,7 @@ use crate::arbiter::Ownership;
 use crate::host::now;
 use crate::lun::Lun;
 use crate::lun::internal::confirm_disk;
-use qlog::internal::{Damage, Part, Verdict, Verifier, repair};
+use qlog::internal::{Damage, Part, Rival, Verdict, Verifier, repair};
 use qlog::{Log, Lsn, Storage};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
@@ -31,12 +31,15 @@ pub enum Outcome {
     Repaired(Damage),
     /// The owner does not have the damaged contents, or its repair has not helped.
     Unrepaired(Damage),
+    /// Another owner has claimed the log, which accepts no more writes from this handle.
+    Superseded(Rival),
 }
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Intact => f.write_str("the log is intact"),
+            Self::Superseded(rival) => rival.fmt(f),
             Self::Repaired(damage) => {
                 write!(f, "repaired damage in the log ({damage}); check the disk")
             }
@@ -99,6 +102,7 @@ impl ReadBack {
         let outcome = match verdict.map_err(io::Error::other)? {
             None => return Ok(None),
             Some(Verdict::Intact) => Outcome::Intact,
+            Some(Verdict::Superseded(rival)) => Outcome::Superseded(rival),
             Some(Verdict::Damaged(damage)) => self.repair(log, damage, checkpoint())?,
         };
         let last = std::mem::replace(&mut self.last, outcome.clone());

@@ -19,7 +19,7 @@ const FAILED_WRITES_MAX: u32 = 3;
 /// Reports that a write has failed, which ends the log's handle.
 pub fn write_failed(tenancy: &mut Tenancy, now: Instant) {
     tenancy.now = now;
-    if tenancy.phase != Phase::Owning || !tenancy.log.claimed {
+    if !tenancy.needs_log() || !tenancy.log.claimed {
         return;
     }
     tenancy.drop_log();
@@ -50,9 +50,14 @@ pub fn pause_after(tenancy: &Tenancy, times: &Times) -> Duration {
 }
 
 impl Tenancy {
+    /// Returns whether the term goes on. The log is claimed before the owner's work may start.
+    const fn needs_log(&self) -> bool {
+        matches!(self.phase, Phase::Contending | Phase::Owning)
+    }
+
     pub(super) fn claim_again_if_proved(&mut self, proved_at: Instant) {
         let since = self.log.claim_when_proved;
-        if self.phase == Phase::Owning && since.is_some_and(|since| proved_at >= since) {
+        if self.needs_log() && since.is_some_and(|since| proved_at >= since) {
             self.claim_log();
         }
     }

@@ -106,6 +106,11 @@ impl Mount {
         &self.source
     }
 
+    /// Returns the mount point.
+    pub(super) fn directory(&self) -> &Path {
+        &self.target
+    }
+
     /// Mounts the device and returns the file system type that the kernel accepted.
     ///
     /// # Errors

@@ -52,6 +52,9 @@ impl Session<'_> {
             TenancyOutput::Mark => return self.send_hand_over_mark(),
             TenancyOutput::Start => return self.start_command(),
             TenancyOutput::StartErrand => self.start_then_command(),
+            TenancyOutput::Stop if self.history.has_rival => {
+                self.command.iter().for_each(|it| it.stop(self.loss_grace));
+            }
             TenancyOutput::Stop => self.command.iter().for_each(|it| it.stop(self.args.grace)),
             TenancyOutput::Kill => self.command.iter().for_each(SupervisedCommand::kill),
             TenancyOutput::Fence => self.command.iter().for_each(SupervisedCommand::fence),
@@ -180,10 +183,10 @@ impl Session<'_> {
         };
         let inbox = self.inbox_tx.clone();
         let reports = inbox.clone();
-        let on_damage = move |text| {
-            let _loop_is_over = reports.send(Message::LogDamage(text));
+        let on_finding = move |finding| {
+            let _loop_is_over = reports.send(Message::LogFinding(finding));
         };
-        log.claim(ownership, on_damage, move |claimed| {
+        log.claim(ownership, self.epochs.clone(), on_finding, move |claimed| {
             let _loop_is_over = inbox.send(Message::Log(claimed));
         });
         None

@@ -10,7 +10,6 @@
 //! | `actions` | executes outputs on the arbiter, the disk and the service manager |
 //! | `closed` | a disk that stays reserved after this node has stopped |
 //! | `command` | the command that runs while this node owns the disk |
-//! | `epochs` | a log that was replaced by an older one |
 //! | `freeze` | freezing and thawing that command |
 //! | `hand_over` | an operator's request to give the disk to a named node |
 //! | `rehearsal` | whether a takeover would work |
@@ -38,9 +37,9 @@ pub(super) use start::{block_signals, failure_from_start_error};
 use super::Args;
 use super::again::{self, Attempt};
 use super::command_record::CommandRecordFile;
-use super::epochs;
 use super::event_text;
 use super::live_status::LiveStatus;
+use super::log_verifier::Finding;
 use super::outcome::FinalState;
 use super::printer::Printer;
 use super::quorum_log::{Claim, LogAccess, LogLocation, OwnedLog};
@@ -60,13 +59,16 @@ use qlog::{ClaimError, OpenError};
 use quorum_arbiter::arbiter::{
     Arbiter, ArbiterEvent, ContendOptions, Notice, Scheduling, make_thread_urgent, now,
 };
+use quorum_arbiter::internal::epoch_file::EpochFile;
 use quorum_arbiter::internal::hand_over::Successor;
 use quorum_arbiter::internal::presence::{Presence, PresenceFile, Program};
 use quorum_arbiter::internal::rehearsal::Report;
 use quorum_arbiter::keeper::{CommandUpdate, DEADLINE_EXPIRED_ERRNO, SupervisedCommand};
 use quorum_arbiter::log::{LogError, ParkError};
 use quorum_protocol::arbitration::{ClusterTag, Event, KeyParts, Mode};
-use quorum_protocol::tenancy::internal::{Setup as TenancySetup, pause_after};
+use quorum_protocol::tenancy::internal::{
+    Setup as TenancySetup, pause_after, write_failed, write_succeeded,
+};
 use quorum_protocol::tenancy::{Input, LogPlace, Tenancy};
 use quorum_protocol::times::Times;
 use quorum_protocol::{Instant, Machine as _};
@@ -113,7 +115,7 @@ enum Message {
     /// The command of `--then` has exited.
     ThenExited(String),
     /// A finding from reading the log back.
-    LogDamage(String),
+    LogFinding(Finding),
     /// A step of the takeover would fail, or works again.
     Rehearsal(Report),
 }
@@ -140,6 +142,7 @@ struct Session<'a> {
     command_record: Option<CommandRecordFile>,
     /// Access to the quorum log, if one is configured.
     log: Option<LogAccess>,
+    epochs: EpochFile,
     /// The log, once claimed.
     claimed: Option<Arc<OwnedLog>>,
     /// The result of the log claim that is currently being handled.
@@ -174,6 +177,8 @@ struct History {
     registered_peers: BTreeSet<u8>,
     /// Whether the last claim of the log failed in a read or a write.
     has_claim_io_failed: bool,
+    /// Whether that claim has found another node's, although this node holds the disk.
+    has_rival: bool,
     /// The reservation holder when this node last read the disk's state, if the disk reports a
     /// holder.
     holder: Option<Reservation>,
@@ -263,6 +268,7 @@ pub(super) fn run(
         site: setup.site,
         command_record: None,
         log: setup.log,
+        epochs: setup.epochs,
         claimed: None,
         claim_result: None,
         command: None,
@@ -404,7 +410,12 @@ impl Session<'_> {
             }
             Message::Rehearsal(report) => self.on_rehearsal_report(&report),
             Message::LogClosed => self.arbiter.release(),
-            Message::ThenExited(text) | Message::LogDamage(text) => {
+            Message::LogFinding(Finding::Superseded) => {
+                // The next claim decides whether the term can continue.
+                write_failed(&mut self.tenancy, now());
+                self.step(Input::Tick);
+            }
+            Message::ThenExited(text) | Message::LogFinding(Finding::Damage(text)) => {
                 self.print(What::Remark { text });
             }
         }
@@ -484,9 +495,10 @@ impl Session<'_> {
                     next_lsn: claim.next.to_string(),
                     notes: claim.notes.clone(),
                 });
-                if let Some(warning) = epochs::record_claim(claim.log.epoch().0) {
-                    self.print_remark(&warning);
+                if let Some(warning) = &claim.warning {
+                    self.print_remark(&format!("warning: {warning}"));
                 }
+                write_succeeded(&mut self.tenancy);
                 Input::LogClaimed
             }
             Err(error) => Input::LogFailed {
@@ -496,10 +508,12 @@ impl Session<'_> {
                 ),
             },
         };
-        self.history.has_claim_io_failed = matches!(
-            result,
-            Err(LogError::Claim(_) | LogError::Open(OpenError::Read { .. }))
-        );
+        self.history.has_rival = matches!(result, Err(LogError::Claim(ClaimError::Lost { .. })));
+        self.history.has_claim_io_failed = !self.history.has_rival
+            && matches!(
+                result,
+                Err(LogError::Claim(_) | LogError::Open(OpenError::Read { .. }))
+            );
         self.history.thaw_obstacle.take_if(|_| result.is_ok());
         self.claim_result = Some(result.map(|claim| claim.log));
         self.step(input);

@@ -295,6 +295,8 @@ impl<S: Storage> TermLog<S> {
             Ok(Some(Verdict::Damaged(damage))) => {
                 vec![LogUpdate::Damaged(self.damage.insert(damage).to_string())]
             }
+            // The driver's next claim refuses a log that another term has claimed.
+            Ok(Some(Verdict::Superseded(rival))) => vec![self.end(rival.to_string())],
             // The read may have met a unit attention, after which nothing must be written.
             Err(why) => vec![self.end(why.to_string())],
         }

@@ -1,0 +1,111 @@
+//! Refuses a `--log` that the next owner would not find, or that endangers a file system.
+
+use super::Args;
+use super::quorum_log::LogLocation;
+use crate::common::exit::Failure;
+use nix::sys::statfs::{FsType, statfs};
+use scsi::disk::{AccessMethod, Disk};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// The statfs(2) magic numbers of file systems that several hosts can mount at once.
+const SHARED_FS_MAGICS: [i64; 13] = [
+    0x6969,      // NFS
+    0x517b,      // SMB
+    0xff53_4d42, // CIFS
+    0xfe53_4d42, // SMB2
+    0x00c3_6400, // CephFS
+    0x0116_1970, // GFS2
+    0x7461_636f, // OCFS2
+    0x0102_1997, // 9P
+    0x0bd0_0bd0, // Lustre
+    0x4750_4653, // GPFS
+    0x1983_0326, // BeeGFS
+    0xa501_fcf5, // VxFS
+    0x6163_6673, // ACFS
+];
+
+/// FUSE is shared as GlusterFS or virtiofs, and local if it has a block device, as NTFS does.
+const FUSE_MAGIC: i64 = 0x6573_5546;
+
+/// Checks the place of the log. The nodes of an emulated disk, and simulated hosts, share all files.
+pub(super) fn check(args: &Args, disk: &Disk, is_simulated_host: bool) -> Result<(), Failure> {
+    let is_emulated = (disk.paths.iter()).all(|path| path.way == AccessMethod::Emulated);
+    match (&args.log, &args.mount) {
+        (Some(LogLocation::Disk), Some(mount))
+            if super::mount::is_on_disk(mount.source(), disk) =>
+        {
+            Err(Failure::usage(
+                "--log disk cannot share its disk with the file system of --mount, which could get \
+                 I/O errors when a path fails during a write to the log",
+                "put the log in a file on that file system: --log DIR/quorum.log",
+            ))
+        }
+        (Some(LogLocation::Path(path)), mount)
+            if !is_emulated
+                && !is_simulated_host
+                && !mount
+                    .as_ref()
+                    .is_some_and(|it| is_below(path, it.directory()))
+                && is_local_file(path) =>
+        {
+            Err(Failure::usage(
+                format!(
+                    "--log: {} is on a file system of this host alone, so the next owner would \
+                     have another log, and QCTL_EPOCH could repeat or fall",
+                    path.display()
+                ),
+                "use --log disk, a partition of the disk, or a file below the directory of --mount",
+            ))
+        }
+        (Some(_) | None, _) => Ok(()),
+    }
+}
+
+fn is_below(path: &Path, directory: &Path) -> bool {
+    resolve(path).starts_with(resolve(directory))
+}
+
+/// Resolves the links in the part of `path` that exists.
+fn resolve(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let resolved = |known: &Path| {
+        Some(
+            known
+                .canonicalize()
+                .ok()?
+                .join(path.strip_prefix(known).ok()?),
+        )
+    };
+    path.ancestors()
+        .find_map(resolved)
+        .unwrap_or_else(|| path.clone())
+}
+
+fn is_local_file(path: &Path) -> bool {
+    let (Ok(file), Ok(about)) = (path.metadata(), statfs(path)) else {
+        // Opening the log reports this.
+        return false;
+    };
+    let is = |magic: i64| about.filesystem_type() == FsType(magic);
+    let is_remote_fuse = is(FUSE_MAGIC) && libc::major(file.dev()) == 0;
+    file.is_file() && !is_remote_fuse && !SHARED_FS_MAGICS.into_iter().any(is)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_is_below_a_mount_point_whatever_links_lead_there() {
+        let root = std::env::temp_dir().join(format!("qctl-placement-{}", std::process::id()));
+        let (point, link) = (root.join("mnt"), root.join("link"));
+        std::fs::create_dir_all(&point).unwrap();
+        std::os::unix::fs::symlink(&point, &link).unwrap();
+        assert!(is_below(&link.join("new/quorum.log"), &point));
+        assert!(is_below(&point.join("quorum.log"), &link));
+        assert!(!is_below(&root.join("mnt2/quorum.log"), &point));
+        assert!(!is_below(&point.join("../quorum.log"), &point));
+        std::fs::remove_dir_all(root).unwrap();
+    }
+}
