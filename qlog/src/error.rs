@@ -2,6 +2,7 @@
 
 use crate::ids::{Epoch, Lsn};
 use crate::storage::InconclusiveRead;
+use crate::superblock::Inactive;
 use std::io;
 use std::ops::Range;
 
@@ -50,8 +51,8 @@ pub enum OpenError {
     },
     /// The log was written by a newer version.
     #[error(
-        "unsupported format {major} with features {features:#x}: this program reads only format 1 \
-         without features; use a newer version"
+        "unsupported format {major} with features {features:#x}: this program does not know it; \
+         use a newer version"
     )]
     NewerFormat {
         /// The log's format version.
@@ -59,6 +60,9 @@ pub enum OpenError {
         /// The feature bits that this program does not know.
         features: u64,
     },
+    /// The log was moved, or is a copy that has not been activated.
+    #[error("{0}")]
+    Inactive(Inactive),
     /// Two different superblocks claim to be the newest.
     #[error(
         "two superblocks of epoch {epoch} differ: two owners wrote concurrently (was the disk fenced?)"

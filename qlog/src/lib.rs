@@ -20,8 +20,8 @@
 //! * [`create`] formats a region. [`open`] reads and replays one without writing.
 //! * [`Recovered::claim`] starts an epoch and returns a [`Log`], which appends, commits and
 //!   checkpoints.
-//! * [`salvage`](salvage()) copies the intact data to a new log. [`inspect`] reports the health of
-//!   every part.
+//! * [`salvage`](salvage()) copies the intact data to a new log, which opens after [`activate`].
+//!   [`inspect`] reports the health of every part.
 //!
 //! Invariants:
 //! * After any crash, acknowledged ⊆ recovered ⊆ submitted.
@@ -47,6 +47,7 @@ pub mod inspect;
 pub mod internal;
 mod layout;
 mod log;
+mod moving;
 #[cfg(feature = "pieces")]
 #[doc(hidden)]
 pub mod pieces;
@@ -67,6 +68,7 @@ pub use error::{ClaimError, Corrupt, CreateError, OpenError, Poisoned, WriteErro
 pub use guards::{Guard, Guards};
 pub use ids::{Epoch, Generation, LogId, Lsn};
 pub use layout::{Format, FormatError, Layout, MAX_OBJECT_BYTES, MAX_OBJECTS, MAX_RECORD_BYTES};
+pub use log::activate::{ActivateError, activate};
 pub use log::{Log, Position, Ticket, create, create_with};
 #[doc(hidden)]
 pub use recover::open_with;
@@ -74,6 +76,6 @@ pub use recover::{Entry, Note, Recovered, Replay, Root, open, peek, prefetch_che
 pub use salvage::{SalvageError, Salvaged, salvage};
 pub use state::{State, StateError, Store, StoreError, StoreReader, Usage};
 pub use storage::Storage;
-pub use superblock::{Cluster, Parked};
+pub use superblock::{Cluster, Inactive, Parked};
 
 compat::aliases!(crate);

@@ -9,10 +9,10 @@ use crate::inspect::{self, LoadedCatalogue};
 use crate::layout::{Format, MAX_SEGMENTS};
 use crate::log::{Origin, create_from, segments_to_keep_free};
 use crate::recover::{
-    Entry, LogContext, Replay, heads, open, replay_from_any_checkpoint, roots, state,
+    Entry, LogContext, Replay, heads, open_any, replay_from_any_checkpoint, roots, state,
 };
 use crate::storage::{CheckedReads, Storage};
-use crate::superblock::{Cluster, Superblock};
+use crate::superblock::{Cluster, Inactive, Superblock};
 use crate::terms::{self, Term};
 use crate::words::round_up;
 use std::sync::Arc;
@@ -128,7 +128,7 @@ fn read_intact_prefix<S: Storage>(
     superblock: &Superblock,
 ) -> Result<(IntactPrefix, Option<OpenError>), OpenError> {
     let mut prefix = IntactPrefix::default();
-    let damage = match open(ReadOnlyStorage(from), &mut prefix) {
+    let damage = match open_any(ReadOnlyStorage(from), &mut prefix) {
         Ok(_whole) => return Ok((prefix, None)),
         Err(damage @ OpenError::Corrupt(_)) => damage,
         Err(error) => return Err(error),
@@ -169,6 +169,9 @@ fn last_epoch<S: Storage>(from: &S, superblock: &Superblock) -> Epoch {
 /// receives the number of bytes of `to` formatted so far. The new log's epochs start above the
 /// highest epoch in `from`, so that the old log can never appear newer.
 ///
+/// The new log opens only after [`activate`](crate::activate), because `from` may still get an
+/// owner.
+///
 /// The records may pack less densely in the new log. If they do not fit, the salvage restarts with
 /// a larger ring than `format` has, at the cost of space for checkpoints.
 ///
@@ -178,6 +181,17 @@ pub fn salvage<S: Storage, T: Storage>(
     from: &S,
     to: T,
     format: Format,
+    progress: &mut dyn FnMut(u64),
+) -> Result<Salvaged, SalvageError> {
+    salvage_as(from, to, format, Owner::default(), progress)
+}
+
+/// Like [`salvage`], but the epoch that writes the copy belongs to `copier`.
+pub(crate) fn salvage_as<S: Storage, T: Storage>(
+    from: &S,
+    to: T,
+    format: Format,
+    copier: Owner,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Salvaged, SalvageError> {
     // Read everything before writing anything, so that a failed read cannot produce a truncated
@@ -193,7 +207,7 @@ pub fn salvage<S: Storage, T: Storage>(
         if full.is_some() && for_records * format.segment_bytes < bytes {
             continue;
         }
-        match write_new_log(&source, &to, format, progress) {
+        match write_new_log(&source, &to, format, copier, progress) {
             Ok(written) => {
                 let damage = source.damage;
                 return Ok(Salvaged { damage, ..written });
@@ -226,6 +240,7 @@ fn write_new_log<T: Storage>(
     source: &Source,
     to: &Arc<T>,
     format: Format,
+    copier: Owner,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Salvaged, SalvageError> {
     let prefix = &source.prefix;
@@ -234,12 +249,13 @@ fn write_new_log<T: Storage>(
     let guards = crate::Guards::ALL_ON;
     let origin = Origin {
         first,
+        inactive: Some(Inactive::Copy),
         ..Origin::NEW
     };
     create_from(to, format, source.cluster.clone(), origin, guards, progress)?;
-    let mut new = open(Arc::clone(to), &mut ()).map_err(SalvageError::Open)?;
+    let mut new = open_any(Arc::clone(to), &mut ()).map_err(SalvageError::Open)?;
     terms::inherit(&mut new, source.terms.clone());
-    let claim = Claim::new(Owner::default(), Fencing::Unfenced);
+    let claim = Claim::new(copier, Fencing::Unfenced);
     let log = new.claim_epoch(claim, source.last_epoch.next())?;
     if let Some((_, state)) = &prefix.checkpoint {
         log.checkpoint_large(Lsn(first.0 - 1), state)?;

@@ -5,12 +5,14 @@
 //! to use.
 
 use crate::claim::Owner;
+use crate::error::OpenError;
 use crate::guards::{Guard, Guards};
 use crate::ids::{Epoch, Generation, LogId, Lsn};
 use crate::layout::{Format, Layout, MAX_SEGMENTS, RingSet, SUPERBLOCK_BYTES, SUPERBLOCK_SLOTS};
 use crate::sum::{Seed, Sums};
 use crate::words::{Le16, Le32, Le64, to_u32};
 use bytemuck::{Pod, Zeroable, bytes_of, pod_read_unaligned};
+use std::fmt;
 use std::num::NonZeroU8;
 
 /// The format version that this program writes.
@@ -43,6 +45,29 @@ pub struct Parked {
     pub epoch: Epoch,
     /// The owner that handed the log over. Its reservation key still holds the disk.
     pub owner: Owner,
+}
+
+/// Why a log accepts no owner. Of a log and its copy, at most one may have one.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Inactive {
+    /// The log has been moved.
+    Retired {
+        /// The id of the log that continues it.
+        to: LogId,
+    },
+    /// The log is a copy whose source may still get an owner.
+    Copy,
+}
+
+impl fmt::Display for Inactive {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Retired { to } => write!(f, "this log is retired: it was moved to the log {to}"),
+            Self::Copy => f.write_str(
+                "this log is a copy that accepts no owner yet, because its source may still have one",
+            ),
+        }
+    }
 }
 
 /// The written part of a segment, which may be complete or still growing.
@@ -111,6 +136,8 @@ pub(crate) struct Superblock {
     pub(crate) term_details: Vec<u8>,
     /// An epoch that may have had an owner although this log has no superblock of it, or 0.
     pub(crate) epoch_floor: Epoch,
+    /// Why the log accepts no owner, if it does not.
+    pub(crate) inactive: Option<Inactive>,
 }
 
 #[derive(Clone, Copy, Pod, Zeroable)]
@@ -173,6 +200,7 @@ struct SuperblockBytes {
     objects: Le64,
     durable: Le64,
     epoch_floor: Le64,
+    moved_to: [u8; 16],
 }
 /// The offset of the checksummed data, after the checksums.
 const CHECKSUMMED_DATA_OFFSET: usize = 16;
@@ -182,6 +210,9 @@ const ANNEX_OFFSET: usize = 1408;
 const TERM_DETAILS_OFFSET: usize = 3688;
 const FLAG_CLEAN: u16 = 1;
 const FLAG_PARKED: u16 = 2;
+/// Feature bits, so that the versions which do not know them refuse the log too.
+const FEATURE_RETIRED: u64 = 1;
+const FEATURE_COPY: u64 = 2;
 
 /// The result of parsing a superblock place.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -267,6 +298,13 @@ impl Superblock {
             catalogues: self.catalogues.map(catalogue_bytes),
             ..SuperblockBytes::zeroed()
         };
+        match self.inactive {
+            None => {}
+            Some(Inactive::Retired { to }) => {
+                (raw.features, raw.moved_to) = (Le64::new(FEATURE_RETIRED), to.0);
+            }
+            Some(Inactive::Copy) => raw.features = Le64::new(FEATURE_COPY),
+        }
         raw.name[..self.cluster.name.len()].copy_from_slice(self.cluster.name.as_bytes());
         raw.times[..self.cluster.times.len()].copy_from_slice(&self.cluster.times);
         for (place, extent) in raw.sealed.iter_mut().zip(&self.sealed) {
@@ -317,7 +355,8 @@ impl Superblock {
             return ParsedSuperblock::Damaged;
         }
         let (major, features) = (raw.major.get(), raw.features.get());
-        if major != FORMAT_MAJOR_VERSION || features != 0 {
+        if major != FORMAT_MAJOR_VERSION || !matches!(features, 0 | FEATURE_RETIRED | FEATURE_COPY)
+        {
             return ParsedSuperblock::Newer { major, features };
         }
         let annex = read_counted(&bytes[ANNEX_OFFSET..TERM_DETAILS_OFFSET]);
@@ -325,6 +364,12 @@ impl Superblock {
             .map_or(ParsedSuperblock::Damaged, |all| {
                 ParsedSuperblock::Valid(Box::new(all))
             })
+    }
+
+    /// Fails unless the log accepts an owner.
+    pub(crate) fn check_active(&self) -> Result<(), OpenError> {
+        self.inactive
+            .map_or(Ok(()), |why| Err(OpenError::Inactive(why)))
     }
 
     /// Returns the hand-over record, if the owner handed the log over.
@@ -406,6 +451,13 @@ impl SuperblockBytes {
             annex: annex.to_vec(),
             term_details: term_details.to_vec(),
             epoch_floor: Epoch(self.epoch_floor.get()),
+            inactive: match self.features.get() {
+                FEATURE_RETIRED => Some(Inactive::Retired {
+                    to: LogId(self.moved_to),
+                }),
+                FEATURE_COPY => Some(Inactive::Copy),
+                _ => None,
+            },
         };
         superblock.is_possible().then_some(superblock)
     }
@@ -553,6 +605,7 @@ mod tests {
             annex: vec![1, 0, 7],
             term_details: vec![1],
             epoch_floor: Epoch(6),
+            inactive: Some(Inactive::Retired { to: LogId([9; 16]) }),
         }
     }
 

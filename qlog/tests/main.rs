@@ -5,6 +5,7 @@ mod failover;
 mod group_commit;
 mod inspect;
 mod lifecycle;
+mod moving;
 mod released;
 mod repair;
 mod salvage;

@@ -5,7 +5,7 @@ use qlog::inspect::inspect;
 use qlog::storage::MemoryStorage;
 use qlog::{
     Claim, Cluster, Entry, Fencing, Format, Log, Lsn, OpenError, Owner, Replay, SalvageError,
-    Salvaged, WriteError, create, open, salvage,
+    Salvaged, WriteError, activate, create, open, salvage,
 };
 use std::ops::Range;
 use std::sync::Arc;
@@ -100,6 +100,7 @@ fn salvage_and_replay(storage: &MemoryStorage) -> (Salvaged, ReplayedData) {
     let new = Arc::new(MemoryStorage::new(REGION_BYTES, 4096));
     let salvaged = salvage(storage, Arc::clone(&new), format(), &mut |_| {}).unwrap();
     let mut seen = ReplayedData::default();
+    activate(&new).unwrap();
     open(new, &mut seen).unwrap();
     (salvaged, seen)
 }
@@ -187,6 +188,7 @@ fn new_log_continues_after_the_highest_epoch_found() {
     let epoch_after = |storage: &MemoryStorage| {
         let new = Arc::new(MemoryStorage::new(REGION_BYTES, 4096));
         salvage(storage, Arc::clone(&new), format(), &mut |_| {}).unwrap();
+        activate(&new).unwrap();
         let epoch = open(Arc::clone(&new), &mut ()).unwrap().epoch();
         (epoch.0, claim(&new).epoch().0)
     };
@@ -279,6 +281,7 @@ fn a_full_log_fits_into_one_of_the_same_sizes() {
         let salvaged = salvage(&*storage, Arc::clone(&new), format, &mut |_| {}).unwrap();
         assert_eq!((salvaged.format, salvaged.last), (format, last));
         let mut seen = ReplayedData::default();
+        activate(&new).unwrap();
         open(new, &mut seen).unwrap();
         assert_eq!(seen.records, (1..=last.0).collect::<Vec<_>>());
     }
@@ -301,6 +304,7 @@ fn a_log_that_needs_a_larger_ring_gets_one() {
     log.close().unwrap();
     let salvaged = salvage(&*storage, Arc::clone(&new), format, &mut |_| {}).unwrap();
     let mut seen = ReplayedData::default();
+    activate(&new).unwrap();
     open(new, &mut seen).unwrap();
     assert!(salvaged.format.segments > format.segments);
     assert_eq!(salvaged.checkpoint, Some(middle));

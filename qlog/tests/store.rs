@@ -256,7 +256,7 @@ fn a_store_that_an_earlier_version_has_overfilled_is_drained_or_names_the_way_ou
             .find_map(nibble)
             .unwrap()
             .to_string()
-            .contains("qctl log salvage")
+            .contains("qctl log move")
     );
     let mut store = Store::<Heap>::open(&copy).unwrap();
     let all = format!("-{}", store.state().unwrap().0);

@@ -13,6 +13,7 @@ mod history;
 mod host;
 mod losing;
 mod mount;
+mod moving;
 mod node_number;
 mod pauses;
 mod quorum_disk;

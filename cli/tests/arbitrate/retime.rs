@@ -19,7 +19,7 @@ const OLD: &str = "--profile=medium";
 const NEW: &str = "--takeover=8s";
 
 /// An operator in the directory of a world, whose disk is `emu:disk`.
-struct Operator<'a>(&'a World);
+pub(super) struct Operator<'a>(pub(super) &'a World);
 
 impl CliFixture for Operator<'_> {
     fn directory(&self) -> &Path {
@@ -48,7 +48,7 @@ impl CliFixture for Operator<'_> {
 }
 
 impl Operator<'_> {
-    fn create_log(&self, options: &str) {
+    pub(super) fn create_log(&self, options: &str) {
         let line = format!("log create emu:disk?nexus=operator&size=2M {options}");
         assert_eq!(self.code(&line), 0);
     }
@@ -62,7 +62,7 @@ impl Operator<'_> {
 
     /// Runs a command that must fail with `code`, and print `words`.
     #[track_caller]
-    fn assert_refuses(&self, line: &str, code: i32, words: &str) {
+    pub(super) fn assert_refuses(&self, line: &str, code: i32, words: &str) {
         let page = self.run(line);
         let unwrapped = page.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(unwrapped.contains(words), "{page}");
@@ -80,7 +80,7 @@ impl Operator<'_> {
         storage.flush().unwrap();
     }
 
-    fn is_disk_reserved(&self) -> bool {
+    pub(super) fn is_disk_reserved(&self) -> bool {
         let unit = scsi::emulated::snapshot_unit(&self.0.disk(9), WAIT_TIMEOUT).unwrap();
         unit.persistent_state().reservation.is_some()
     }
@@ -95,7 +95,7 @@ fn plan_line(options: &str) -> String {
 }
 
 /// Starts a contender, and returns it with its epoch once it is the owner.
-fn lead(world: &World, node: u8, options: &[&str]) -> (RunningProcess, u64) {
+pub(super) fn lead(world: &World, node: u8, options: &[&str]) -> (RunningProcess, u64) {
     let mut qctl = world.start(node, options, &[]);
     let epoch = qctl.until("log-claimed")["epoch"].as_u64().unwrap();
     if !qctl.seen.iter().any(|event| event["event"] == "owner") {
@@ -104,7 +104,7 @@ fn lead(world: &World, node: u8, options: &[&str]) -> (RunningProcess, u64) {
     (qctl, epoch)
 }
 
-fn stop(mut qctl: RunningProcess) {
+pub(super) fn stop(mut qctl: RunningProcess) {
     qctl.signal(Signal::SIGTERM);
     assert_eq!(qctl.wait_for_exit().0, Some(0));
 }

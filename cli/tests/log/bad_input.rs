@@ -128,7 +128,7 @@ fn newer_format_is_refused() {
         place[16] = 2;
     });
     assert_snapshot!(world.run("log show q"), @r"
-    error: q: unsupported format 2 with features 0x0: this program reads only format 1 without features; use a newer version
+    error: q: unsupported format 2 with features 0x0: this program does not know it; use a newer version
       next: use the version of qctl that this cluster runs
     [9]
     ");

@@ -47,7 +47,7 @@ fn terms_show_how_they_began_and_where_some_are_missing() {
     4         1970-01-01T00:00:03.000Z  node 2 on host 2: recovery
     4         -                           ended without recording a clean stop
     5         1970-01-01T00:00:04.000Z  node 1 on host 1: takeover
-    6         -                         gap: version 0.1.4 or earlier, or a salvage, kept no terms
+    6         -                         gap: epochs that were skipped, or whose terms were not kept
     7         1970-01-01T00:00:05.000Z  node 1 on host 1: hand-over
 
     the last owner, node 1, has not handed the log over
@@ -147,6 +147,7 @@ fn salvage_keeps_the_terms_and_is_no_owner() {
         }
         drop(owner);
         assert_eq!(world.code("log salvage q new"), 0);
+        assert_eq!(world.code("log activate new --source-is-gone"), 0);
         std::fs::rename(world.path("new"), world.path("q")).unwrap();
         claim(&world, 2, 2);
         let (history, _) = world.document("log history q");
@@ -161,6 +162,7 @@ fn salvage_keeps_the_terms_and_is_no_owner() {
 fn first_term_after_the_salvage_of_a_new_log_is_the_first() {
     let world = World::with_log();
     assert_eq!(world.code("log salvage q new"), 0);
+    assert_eq!(world.code("log activate new --source-is-gone"), 0);
     std::fs::rename(world.path("new"), world.path("q")).unwrap();
     let gaps = json!([{"first_epoch": 1, "last_epoch": 1, "expired": false, "salvaged": true}]);
     assert_eq!(world.document("log history q").0["gaps"], gaps);

@@ -105,6 +105,7 @@ fn salvage_copies_the_good_prefix_and_changes_nothing() {
     records     23, the last is LSN 38
     object      disk-1
     left out    corrupt: a frame is damaged, but a later one is intact (bytes 492160..492736 of the region); records from LSN 39 on cannot be trusted, although LSN 40 is still there; `qctl log salvage` copies the intact records before the damage to a new log
+    next        once the old log is gone for good: qctl log activate rescued --source-is-gone
     [0]
     ");
     assert_eq!(std::fs::read(world.path("q")).unwrap(), before);
@@ -145,6 +146,7 @@ fn intact_log_is_copied_completely() {
     records     15, the last is LSN 30
     object      disk-1
     left out    nothing: the log was intact
+    next        once the old log is gone for good: qctl log activate copy --source-is-gone
     [0]
     ");
     assert_eq!(world.document("log show copy").0["log"]["next_lsn"], "31");

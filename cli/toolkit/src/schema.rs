@@ -103,6 +103,10 @@ const SCHEMAS: &[(&str, SchemaGenerator)] = &[
         fallible_document_schema::<disk::pr::results::Document<'_>>,
     ),
     (
+        "log-activate",
+        fallible_document_schema::<log::activate::Document>,
+    ),
+    (
         "log-checkpoint",
         fallible_document_schema::<log::checkpoint::Document<'_>>,
     ),
@@ -114,6 +118,10 @@ const SCHEMAS: &[(&str, SchemaGenerator)] = &[
     (
         "log-history",
         document_schema::<log::history::report::Document>,
+    ),
+    (
+        "log-move",
+        fallible_document_schema::<log::moving::Document>,
     ),
     (
         "log-plan",

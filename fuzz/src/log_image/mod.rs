@@ -94,6 +94,8 @@ pub fn log_image(data: &[u8]) -> bool {
 /// Exercises the code behind `show`, `verify` and `dump`.
 fn check_inspection(image: &Image, opens: bool) {
     let inspection = inspect::inspect(image, &mut |done, all| assert!(done <= all));
+    let is_inactive = |note: &qlog::Note| matches!(note, qlog::Note::Inactive(_));
+    let opens = opens || inspection.notes.iter().any(is_inactive);
     assert_eq!(
         inspection.refused.is_none(),
         opens,
@@ -137,10 +139,12 @@ fn check_salvage(image: &Image, replayed: &ReplayCollector, opens: bool) {
     match salvaged {
         Ok(salvaged) => {
             let mut again = ReplayCollector::default();
+            qlog::activate(&new).expect("the copy is complete");
             let found = qlog::open(new, &mut again).expect("what was rescued is good");
             assert_eq!(again.records.len() as u64, salvaged.records);
             assert_eq!(found.next_lsn(), Lsn(salvaged.last.0 + 1));
-            assert_eq!(salvaged.damage.is_none(), opens);
+            let is_inactive = matches!(qlog::peek(image), Err(qlog::OpenError::Inactive(_)));
+            assert!(is_inactive || salvaged.damage.is_none() == opens);
             if opens {
                 assert_eq!(again.records, replayed.records);
                 let state = |replayed: &ReplayCollector| {

@@ -345,6 +345,7 @@ fn damage(
         | OpenError::NotALog
         | OpenError::NoSuperblock { .. }
         | OpenError::NewerFormat { .. }
+        | OpenError::Inactive(_)
         | OpenError::TwoOwners { .. }
         | OpenError::Region(_) => (error.to_string(), otherwise),
     };

@@ -38,7 +38,7 @@ use crate::error::OpenError;
 use crate::guards::Guards;
 use crate::ids::{Epoch, LogId, Lsn};
 use crate::layout::Format;
-use crate::recover::{LogContext, Note, open};
+use crate::recover::{LogContext, Note, open_any};
 use crate::storage::{CheckedReads, Storage};
 use crate::superblock::{Cluster, Parked};
 use watched::ProgressStorage;
@@ -159,7 +159,7 @@ fn describe(storage: &CheckedReads<'_>, progress: Progress<'_>) -> Inspection {
             chunks: contents.chunks,
         });
     }
-    match open(storage, &mut ()) {
+    match open_any(storage, &mut ()) {
         Ok(recovered) => {
             if let Some(log) = &mut inspection.log {
                 log.next = Some(recovered.next);
@@ -200,7 +200,9 @@ impl Inspection {
         let Some(log) = &mut self.log else { return };
         for note in &self.notes {
             let offset = match note {
-                Note::SuperblockCopy { .. } | Note::OlderCheckpoint { .. } => continue,
+                Note::Inactive(_) | Note::SuperblockCopy { .. } | Note::OlderCheckpoint { .. } => {
+                    continue;
+                }
                 Note::SegmentHead { offset }
                 | Note::FlippedBit { offset }
                 | Note::CoveredDamage { offset, .. }

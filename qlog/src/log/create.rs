@@ -8,7 +8,7 @@ use crate::ids::{Epoch, Generation, LogId, Lsn, random_u64};
 use crate::layout::{Format, RingSet, SUPERBLOCK_BYTES};
 use crate::recover::roots;
 use crate::storage::Storage;
-use crate::superblock::{Cluster, Superblock};
+use crate::superblock::{Cluster, Inactive, Superblock};
 
 /// Number of bytes zeroed per write.
 const ZEROING_CHUNK_BYTES: u64 = 1 << 20;
@@ -73,12 +73,14 @@ pub(crate) struct Origin {
     pub(crate) first: Lsn,
     /// An epoch that the first claim must exceed.
     pub(crate) epoch_floor: Epoch,
+    pub(crate) inactive: Option<Inactive>,
 }
 
 impl Origin {
     pub(crate) const NEW: Self = Self {
         first: Lsn(1),
         epoch_floor: Epoch(0),
+        inactive: None,
     };
 }
 
@@ -157,6 +159,7 @@ pub(crate) fn create_from<S: Storage>(
         annex: Vec::new(),
         term_details: Vec::new(),
         epoch_floor: origin.epoch_floor,
+        inactive: origin.inactive,
     };
     superblocks::replace(storage, &layout, &superblock, guards)
         .map_err(|(offset, source)| CreateError::Write { offset, source })?;

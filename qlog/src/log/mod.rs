@@ -14,6 +14,7 @@
 //!   the error.
 //! * Ownership is proved before each write, and again before the write is acknowledged.
 
+pub(crate) mod activate;
 mod batching;
 pub(crate) mod begin;
 mod commit;

@@ -475,7 +475,8 @@ fn before_unconfirmed_checkpoint(
 }
 
 fn newest_superblock(storage: &CheckedReads<'_>) -> Result<Superblock, OpenError> {
-    roots::read_newest_superblock(storage, Guards::ALL_ON, &mut Vec::new())
+    let newest = roots::read_newest_superblock(storage, Guards::ALL_ON, &mut Vec::new())?;
+    newest.check_active().map(|()| newest)
 }
 
 fn read_fingerprint(storage: &CheckedReads<'_>, known: &Superblock) -> Option<Aligned> {

@@ -44,7 +44,7 @@ use crate::ids::{Epoch, Generation, LogId, Lsn};
 use crate::layout::Layout;
 use crate::storage::{CheckedReads, Storage};
 use crate::sum::Seed;
-use crate::superblock::{Cluster, Extent, Parked, Superblock};
+use crate::superblock::{Cluster, Extent, Inactive, Parked, Superblock};
 use prefetch::PrefetchedRanges;
 use std::fmt;
 use std::panic::resume_unwind;
@@ -83,6 +83,8 @@ impl Replay for () {
 /// A problem found during recovery that lost no data, but that an operator should know about.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Note {
+    /// The log accepts no owner. Only an inspection opens such a log.
+    Inactive(Inactive),
     /// A superblock copy is damaged or unreadable, so another one was used.
     SuperblockCopy {
         /// The byte offset in the region.
@@ -127,6 +129,7 @@ pub enum Note {
 impl fmt::Display for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Inactive(why) => why.fmt(f),
             Self::SuperblockCopy { offset } => {
                 write!(
                     f,
@@ -259,17 +262,29 @@ pub struct Root {
 /// # Errors
 /// Returns an [`OpenError`], but never for damage outside the superblocks.
 pub fn peek<S: Storage>(storage: &S) -> Result<Root, OpenError> {
+    match peek_any(storage)? {
+        (root, None) => Ok(root),
+        (_, Some(why)) => Err(OpenError::Inactive(why)),
+    }
+}
+
+/// Like [`peek`], but also for a log that accepts no owner. Returns the reason for that too.
+///
+/// # Errors
+/// See [`peek`].
+pub fn peek_any<S: Storage>(storage: &S) -> Result<(Root, Option<Inactive>), OpenError> {
     let superblock = CheckedReads::run_checked_pass(storage, |storage| {
         roots::read_newest_superblock(storage, Guards::ALL_ON, &mut Vec::new())
     })?;
-    Ok(Root {
+    let root = Root {
         id: superblock.id,
         epoch: superblock.epoch,
         owner: superblock.owner,
         incarnation: superblock.incarnation,
         parked: superblock.parked(),
         cluster: superblock.cluster,
-    })
+    };
+    Ok((root, superblock.inactive))
 }
 
 /// Reads a log and passes its contents to `replay`. Writes nothing.
@@ -293,6 +308,21 @@ pub fn open_with<S: Storage>(
 ) -> Result<Recovered<S>, OpenError> {
     let found =
         CheckedReads::run_checked_pass(&storage, |storage| read_checked(storage, replay, guards))?;
+    found.superblock.check_active()?;
+    Ok(found.with_storage(storage))
+}
+
+/// Like [`open`], but also for a log that accepts no owner.
+pub(crate) fn open_any<S: Storage>(
+    storage: S,
+    replay: &mut dyn Replay,
+) -> Result<Recovered<S>, OpenError> {
+    let mut found = CheckedReads::run_checked_pass(&storage, |storage| {
+        read_checked(storage, replay, Guards::ALL_ON)
+    })?;
+    found
+        .notes
+        .extend(found.superblock.inactive.map(Note::Inactive));
     Ok(found.with_storage(storage))
 }
 

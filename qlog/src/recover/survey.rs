@@ -56,6 +56,7 @@ pub fn is_damage(error: &OpenError) -> bool {
         OpenError::Read { source, .. } => crate::storage::may_be_medium_error(source),
         OpenError::NotALog
         | OpenError::NewerFormat { .. }
+        | OpenError::Inactive(_)
         | OpenError::TwoOwners { .. }
         | OpenError::Region(_) => false,
     }
@@ -106,6 +107,7 @@ impl<S: Storage> Survey<S> {
 fn read(storage: &CheckedReads<'_>, replay: &mut dyn Replay) -> Result<Survey<()>, OpenError> {
     let mut superblock =
         roots::read_superblock_to_follow(storage, Guards::ALL_ON, &mut Vec::new())?;
+    superblock.check_active()?;
     let shared = LogContext::of(&superblock, Guards::ALL_ON);
     let checkpoint = state::newest_intact_checkpoint(storage, &shared, &superblock);
     if let Some((upto, bytes)) = &checkpoint {

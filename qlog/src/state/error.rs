@@ -58,8 +58,8 @@ pub enum StoreError {
     /// lost.
     #[error(
         "the log is full: a snapshot of {bytes} bytes exceeds the limit of {max}; shrink the state \
-         below that, or stop every program that uses the log and copy it to a larger one with \
-         `qctl log salvage OLD NEW --size SIZE`"
+         below that, or stop every program that uses the log and move it to a larger one with \
+         `qctl log move OLD NEW --size SIZE`"
     )]
     #[non_exhaustive]
     StateTooLarge {

@@ -234,6 +234,7 @@ fn check_no_durable_damage(found: &RecoveredData) -> Result<(), String> {
         | Note::SuperblockCopy { .. }
         | Note::FlippedBit { .. }
         | Note::TornTail { .. }
+        | Note::Inactive(_)
         | Note::UnreadableTail { .. } => false,
     };
     match found.notes.iter().find(is_missed) {

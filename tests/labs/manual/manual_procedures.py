@@ -308,7 +308,7 @@ def election(lab: Lab, first: Command, second: Command, retime: Command) -> None
 
 
 @follows("library.md#a-full-log")
-def enlarge(lab: Lab, salvage: Command) -> None:
+def enlarge(lab: Lab, move: Command) -> None:
     old = lab.start("a", "cargo run --example job_queue -- /dev/mapper/quorum 1 1")
     old.until("began after")
     old.enter("fill")
@@ -316,7 +316,7 @@ def enlarge(lab: Lab, salvage: Command) -> None:
     old.stop()
     last, term = old.until(r"^\d+ in term \d+")[-1].split(" in term ")
     lab.create("larger", "300MiB")
-    lab.run("a", salvage)
+    lab.run("a", move)
     new = lab.start("b", "cargo run --example job_queue -- /dev/mapper/larger 2 1")
     first, new_term = new.until(r"^\d+ in term \d+(?=:)")[0].split(" in term ")
     expect(int(first) > int(last) and int(new_term) > int(term), "the state and the terms continue")
@@ -347,7 +347,7 @@ def store(lab: Lab, example: Command) -> None:
         [lab.run("a", example) for _ in range(2)] == ["1\n", "2\n"],
         "the second run continues the count",
     )
-    for verb in ("show FILE", "verify FILE", "dump FILE", "salvage FILE copy"):
+    for verb in ("show FILE", "verify FILE", "dump FILE", "move FILE copy --yes"):
         lab.run("a", f"qctl log {verb}")
     lab.run("a", example.replacing("FILE", "copy"), prints="3")
 

@@ -149,7 +149,11 @@ impl LogAccess {
                 Some(refusal) => return Err(refusal),
                 None => wanted.check(&root.cluster),
             },
-            Err(error @ (OpenError::NotALog | OpenError::NewerFormat { .. })) => Err(error.into()),
+            Err(
+                error @ (OpenError::NotALog
+                | OpenError::NewerFormat { .. }
+                | OpenError::Inactive(_)),
+            ) => Err(error.into()),
             Err(_) => Ok(()),
         };
         checked.map_err(|error| unusable_log_error(location, disk, &self.cluster, &error))
@@ -368,6 +372,10 @@ pub(super) fn unusable_log_error(
                 ),
             ),
             OpenError::NewerFormat { .. } => (Exit::Unsupported, "use a newer qctl".to_owned()),
+            OpenError::Inactive(why) => (
+                Exit::Foreign,
+                crate::log::failure::inactive_hint(&location, *why),
+            ),
             OpenError::Read { .. }
             | OpenError::NoSuperblock { .. }
             | OpenError::TwoOwners { .. }

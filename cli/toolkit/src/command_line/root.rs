@@ -71,7 +71,12 @@ impl<V: Variant> Cli<V> {
         match self.command {
             Command::Demo(args) => args.run(context),
             Command::Disk(args) => args.run(V::held_by_service, context),
-            Command::Log(args) => args.run(V::DECODE_CHANGE, arbitrate::retime::run, context),
+            Command::Log(args) => args.run(
+                V::DECODE_CHANGE,
+                arbitrate::retime::run,
+                arbitrate::retime::moving::run,
+                context,
+            ),
             Command::Arbitrate(args) => args.run(context),
             Command::More(command) => command.run(context),
             Command::Pacemaker(args) => args.run(context),

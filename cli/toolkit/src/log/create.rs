@@ -3,6 +3,7 @@
 
 use super::destination::{Destination, Plan, Wish};
 use super::json::{Device, Format, Place};
+use super::location::Location;
 use super::progress::Bar;
 use super::{failure, view};
 use crate::common::Context;
@@ -35,8 +36,8 @@ const NAME_MAX: usize = 64;
 #[derive(clap::Args, Debug)]
 #[command(mut_arg("yes", |yes| yes.help(OVERWRITE_HELP)))]
 #[command(after_help = "\
-Every block is zeroed and flushed before the log is created. The log cannot be
-resized. Without --segments and --segment-size, half of the space is used for a
+Every block is zeroed and flushed before the log is created. `qctl log move`
+resizes it. Without --segments and --segment-size, half of the space is used for a
 ring of eight segments, and the rest holds checkpoints and objects.
 
 A destination that contains data (a file system, a partition table, a member of
@@ -140,14 +141,33 @@ impl Args {
 
 /// Logs and returns the audit event for a newly created log.
 pub(super) fn log_audit_event(plan: &Plan, verb: &str, after: Value) -> audit::Event {
+    send_audit_event(&plan.place, plan.wwid(), verb, json!(plan.found), after)
+}
+
+/// Logs and returns the audit event for a change of an existing log.
+pub(super) fn log_change_event(
+    place: &Location,
+    verb: &str,
+    before: Value,
+    after: Value,
+) -> audit::Event {
+    send_audit_event(place, None, verb, before, after)
+}
+
+fn send_audit_event(
+    place: &Location,
+    wwid: Option<String>,
+    verb: &str,
+    before: Value,
+    after: Value,
+) -> audit::Event {
     let about = DiskInfo {
-        name: plan.place.path.display().to_string(),
+        name: place.path.display().to_string(),
         identity: Identity {
-            wwid: plan.wwid(),
+            wwid,
             ..Identity::default()
         },
     };
-    let before = json!(plan.found);
     audit::Event::now(&about, verb, "done", before, after)
         .send_to_system_log(Path::new(audit::SYSTEM_LOG))
 }

@@ -55,7 +55,7 @@ const LOCK_TRIES: u32 = 50;
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The requested size and layout of a log.
-#[derive(clap::Args, Clone, Debug)]
+#[derive(clap::Args, Clone, Debug, Default)]
 pub struct Wish {
     /// The size of the log, with its unit (64MiB, 1GiB); by default, the whole of an existing
     /// device or file
@@ -767,7 +767,7 @@ pub(crate) struct Document<'a> {
     place: Place,
     device: Option<Device>,
     #[schemars(extend("enum" = [
-        "create", "salvage", "cluster create", "cluster disk", "cluster recover"
+        "create", "salvage", "move", "cluster create", "cluster disk", "cluster recover"
     ]))]
     verb: &'a str,
     dry_run: bool,

@@ -2,7 +2,7 @@
 
 use crate::common::exit::{Exit, Failure, Outcome};
 use crate::common::words::quoted;
-use qlog::{CreateError, OpenError, SalvageError};
+use qlog::{CreateError, Inactive, OpenError, SalvageError};
 use std::io;
 use std::path::Path;
 
@@ -69,6 +69,7 @@ pub(crate) fn from_open(path: &Path, error: &OpenError) -> Failure {
             Exit::Unsupported,
             "use the version of qctl that this cluster runs".to_owned(),
         ),
+        OpenError::Inactive(why) => (Exit::Foreign, inactive_hint(&name.to_string(), *why)),
         OpenError::TwoOwners { .. } => (
             Exit::Medium,
             format!(
@@ -92,6 +93,29 @@ pub(crate) fn from_open(path: &Path, error: &OpenError) -> Failure {
         ),
     };
     Failure::new(exit, format!("{name}: {error}"), next)
+}
+
+/// Returns the next step for a log that accepts no owner.
+pub(crate) fn inactive_hint(log: &str, why: Inactive) -> String {
+    match why {
+        Inactive::Retired { .. } => {
+            "use the log that `qctl log move` has made; if that command was \
+            interrupted, run it again"
+                .to_owned()
+        }
+        Inactive::Copy => format!(
+            "if `qctl log move` was interrupted, run it again; after a salvage, {}",
+            activation_hint(log)
+        ),
+    }
+}
+
+/// Returns the next step after a salvage.
+pub(super) fn activation_hint(copy: &str) -> String {
+    format!(
+        "once the old log is gone for good: qctl log activate {} --source-is-gone",
+        quoted(copy)
+    )
 }
 
 /// Returns whether `error` prevents showing any part of the log.

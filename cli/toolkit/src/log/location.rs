@@ -89,6 +89,26 @@ pub(crate) fn open(
     Ok((place, log))
 }
 
+/// Opens an existing log for writing, without a reservation.
+pub(super) fn open_for_writing(
+    path: &Path,
+    context: &Context,
+) -> Result<Arc<dyn Storage>, Failure> {
+    if unit::is_unit_name(path) {
+        return Ok(Arc::new(unit::open(path, context)?.lun.unfenced()));
+    }
+    let is_device = path
+        .metadata()
+        .is_ok_and(|it| it.file_type().is_block_device());
+    if let Some(Some(lun)) = is_device.then(|| unit::open_paths_of_map(path, context)) {
+        return Ok(Arc::new(lun.unfenced()));
+    }
+    let storage = FileStorage::open_for_writing(path);
+    Ok(Arc::new(storage.map_err(|error| {
+        failure::from_io(path, "open it for writing", &error)
+    })?))
+}
+
 /// Returns the log's region and its byte offset: the log partition if there is one, or else the
 /// whole disk.
 pub(super) fn log_region(disk: Arc<dyn Storage>) -> (Arc<dyn Storage>, u64) {

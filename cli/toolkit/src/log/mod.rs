@@ -6,15 +6,17 @@
 //! | [`location`] | opens a log for reading without disturbing its owner |
 //! | [`unit`](mod@unit) | a log on a disk opened in user space (`iscsi://…`, `emu:…`) |
 //! | [`destination`] | checks and confirmation before a destination is overwritten |
+//! | [`taking`] | the options of the commands that take the disk |
 //! | [`failure`] | maps log errors to a message, a next step and an exit code |
 //! | [`view`] | formats an inspection as text |
 //! | [`json`], [`structures`] | the parts of the JSON documents |
 //! | [`progress`] | the progress bar |
 //! | the rest | one file for each subcommand |
 //!
-//! `create` and `salvage` write only to the new log that they create. `retime` alone claims an
-//! epoch on an existing log, and only after it has won the log's disk.
+//! `create` and `salvage` write only to the new log that they create. Only `retime` and `move`
+//! claim an epoch on an existing log, and only after they have won the log's disk.
 
+pub(crate) mod activate;
 pub(crate) mod checkpoint;
 pub(crate) mod create;
 pub mod destination;
@@ -23,12 +25,14 @@ pub mod failure;
 pub mod history;
 pub(crate) mod json;
 pub(crate) mod location;
+pub(crate) mod moving;
 mod prefix;
 pub mod progress;
 pub(crate) mod retime;
 pub(crate) mod salvage;
 pub(crate) mod show;
 mod structures;
+pub(crate) mod taking;
 pub(crate) mod unit;
 pub(crate) mod verify;
 pub(crate) mod view;
@@ -37,6 +41,9 @@ pub(crate) use failure::READ_AGAIN_HINT;
 
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
+
+/// A function of `arbitrate` that carries out a command which contends for the disk.
+pub(crate) type Run<A> = fn(&A, &mut Context) -> Result<Exit, Failure>;
 
 /// `qctl log`.
 #[derive(clap::Args, Debug)]
@@ -57,6 +64,7 @@ Examples:
   qctl log dump /var/lib/quorum.log --from 1200 --to 1300
   qctl log verify /dev/disk/by-id/wwn-0x5000c500a1b2c3d4-part1
   qctl log salvage damaged.log rescued.log
+  qctl log move /dev/mapper/quorum /dev/mapper/larger --node 1
   qctl log retime /dev/mapper/quorum --profile medium --node 1")]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -79,6 +87,10 @@ enum Verb {
     Checkpoint(checkpoint::Args),
     /// Copy the intact parts of a damaged log to a new one
     Salvage(salvage::Args),
+    /// Let the copy from a salvage accept an owner, once its source is gone
+    Activate(activate::Args),
+    /// Move a log to another disk or file, which may be larger, and retire the old one
+    Move(moving::Args),
     /// Give the log of `qctl arbitrate` or of an election other times
     Retime(retime::Args),
 }
@@ -88,7 +100,8 @@ impl Args {
     pub(crate) fn run(
         self,
         decode: Option<history::DecodeChange>,
-        retime: retime::Run,
+        retime: Run<retime::Args>,
+        move_log: Run<moving::Args>,
         context: &mut Context,
     ) -> Result<Exit, Failure> {
         match self.verb {
@@ -99,6 +112,8 @@ impl Args {
             Verb::Verify(args) => args.run(context),
             Verb::Checkpoint(args) => args.run(context),
             Verb::Salvage(args) => args.run(context),
+            Verb::Activate(args) => args.run(context),
+            Verb::Move(args) => move_log(&args, context),
             Verb::Retime(args) => retime(&args, context),
         }
     }

@@ -12,13 +12,15 @@ use crate::common::output::{HEALTHY_STYLE, Report, WARNING_STYLE};
 use crate::disk::audit;
 use crate::disk::plan::{Consent, OVERWRITE_HELP};
 use crate::disk::session::Session;
-use qlog::{Format, OpenError, Salvaged};
+use qlog::internal::peek_any;
+use qlog::{Format, OpenError, Salvaged, Storage};
 use quorum_protocol::arbitration::KeyParts;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for reading the reservation of the old log's disk.
@@ -46,8 +48,8 @@ apply the remaining records to.
 The new log's ring is the same size as the old one, or larger if the copied
 records need more space.
 
-Stop all contenders first, or the service can run once on each log. The command
-warns if the old log is still open and its disk is reserved.
+The new log accepts an owner only after `qctl log activate`, by which you state
+that the old one is gone. To move or enlarge an intact log, use `qctl log move`.
 
 You must decide whether it is safe to run the cluster from a log that has lost
 acknowledged records.
@@ -73,7 +75,12 @@ impl Args {
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let signals = UndoOnSignal::catch(context.output.is_json());
         let (source, storage) = location::open(&self.from, context)?;
-        if is_same_location(&self.from, &self.to) {
+        let id_of = |storage: &Arc<dyn Storage>| Some(peek_any(storage).ok()?.0.id);
+        let other = location::open(&self.to, context)
+            .ok()
+            .and_then(|(_, it)| id_of(&it));
+        // The ids also reveal two names of one disk.
+        if is_same_location(&self.from, &self.to) || other.is_some() && other == id_of(&storage) {
             return Err(Failure::usage(
                 "cannot overwrite the damaged log with the new one",
                 "specify another destination",
@@ -85,22 +92,8 @@ impl Args {
         {
             return Err(failure::from_open(&self.from, error));
         }
-        let mut sizing = Wish {
-            may_leave_room: true,
-            ..self.wish.clone()
-        };
-        // An election's log may be much smaller than its disk.
-        let old_bytes = (found.log.as_ref()).map_or(source.bytes, |log| log.format.region_bytes);
-        if !unit::is_unit_name(&self.to) && !self.to.exists() {
-            sizing.size.get_or_insert(old_bytes);
-        }
-        if let Some(log) = &found.log {
-            // The largest record that the old log accepted must fit in a segment of the new one.
-            sizing.segments.get_or_insert(log.format.segments);
-            if sizing.size.is_none_or(|size| size >= old_bytes) {
-                sizing.segment_size.get_or_insert(log.format.segment_bytes);
-            }
-        }
+        let old = found.log.as_ref().map(|log| log.format);
+        let sizing = size_copy(self.wish.clone(), &self.to, old, source.bytes);
         let is_open = (found.log.as_ref()).is_some_and(|log| log.epoch.0 > 0 && !log.clean);
         let warning = is_open
             .then(|| live_owner_warning(&source, context))
@@ -149,6 +142,29 @@ impl Args {
     }
 }
 
+/// Completes the sizes for a copy at `to`, from those of the old log or else of its place.
+pub(super) fn size_copy(
+    mut sizing: Wish,
+    to: &Path,
+    old: Option<Format>,
+    place_bytes: u64,
+) -> Wish {
+    sizing.may_leave_room = true;
+    // An election's log may be much smaller than its disk.
+    let old_bytes = old.map_or(place_bytes, |format| format.region_bytes);
+    if !unit::is_unit_name(to) && !to.exists() {
+        sizing.size.get_or_insert(old_bytes);
+    }
+    if let Some(old) = old {
+        // The largest record that the old log accepted must fit in a segment of the new one.
+        sizing.segments.get_or_insert(old.segments);
+        if sizing.size.is_none_or(|size| size >= old_bytes) {
+            sizing.segment_size.get_or_insert(old.segment_bytes);
+        }
+    }
+    sizing
+}
+
 /// Returns a warning if the disk of an open log is reserved. A dead owner leaves the same state as
 /// a live one, and is the usual reason for a salvage, so this is no refusal.
 fn live_owner_warning(source: &location::Location, context: &Context) -> Option<String> {
@@ -166,7 +182,7 @@ fn live_owner_warning(source: &location::Location, context: &Context) -> Option<
     };
     Some(format!(
         "the old log is still open, and {holder} holds its disk. Stop all contenders first and \
-         salvage only then, or the service can run twice and the new log can lack records"
+         salvage only then, or the new log can lack records"
     ))
 }
 
@@ -285,6 +301,8 @@ impl Report for SalvageReport {
         match &salvaged.damage {
             Some(damage) => writeln!(page, "{WARNING_STYLE}left out{WARNING_STYLE:#}    {damage}"),
             None => writeln!(page, "left out    nothing: the log was intact"),
-        }
+        }?;
+        let next = failure::activation_hint(&self.plan.place.path.display().to_string());
+        writeln!(page, "next        {next}")
     }
 }

@@ -260,7 +260,12 @@ impl Error {
         if error.is_inconclusive() {
             return Self::unavailable(error);
         }
-        Self::new(ErrorKind::BadLog, error).advise(VERIFY)
+        let advice = if matches!(error, OpenError::Inactive(_)) {
+            "use the disk that has the election's current log; see `qctl log move --help`"
+        } else {
+            VERIFY
+        };
+        Self::new(ErrorKind::BadLog, error).advise(advice)
     }
 }
 

@@ -4,7 +4,7 @@
 use super::survey::Subject;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
-use crate::log::retime::Args;
+use crate::log::taking::Taking;
 use qlog::{Epoch, Root};
 use quorum_protocol::arbitration::internal::retime::{Goal, Survey};
 use quorum_protocol::arbitration::{ClusterTag, KeyParts, Mode, NodeNumber};
@@ -16,7 +16,7 @@ use scsi::reservation::{Key, NexusId, PersistentState, Registration};
 use scsi::wire::transport_id::TransportId;
 
 /// Refuses to guess the protocol or the times of an owner that has left no key.
-pub(super) fn check_mode(args: &Args, subject: &Subject) -> Result<(), Failure> {
+pub(super) fn check_mode(args: &Taking, subject: &Subject) -> Result<(), Failure> {
     let root = &subject.root;
     if !is_claimed(root) || subject.is_election() {
         return Ok(());
@@ -41,7 +41,7 @@ pub(super) fn check_mode(args: &Args, subject: &Subject) -> Result<(), Failure> 
 
 /// Refuses to give a log the default name unless its last owner has used that name.
 pub(super) fn check_name(
-    args: &Args,
+    args: &Taking,
     subject: &Subject,
     goal: &Goal,
     survey: &Survey,
@@ -54,7 +54,7 @@ pub(super) fn check_name(
         return Ok(());
     }
     Err(Failure::usage(
-        "the log admits any cluster, and will admit only one after this change",
+        "the log admits any cluster, so it does not show the name of its contenders",
         format!(
             "pass the contenders' name with --cluster, or --cluster {} if they run without that \
              option",
@@ -93,7 +93,7 @@ pub(super) fn check_old_times(
 
 /// Refuses a disk that the log's owners may never have used. A disk with keys needs no such check,
 /// because the plan refuses keys that are not the contenders'.
-pub(super) fn check_disk(args: &Args, subject: &Subject, survey: &Survey) -> Result<(), Failure> {
+pub(super) fn check_disk(args: &Taking, subject: &Subject, survey: &Survey) -> Result<(), Failure> {
     let is_elections_own = subject.is_election() && args.disk.is_none();
     let has_keys = !survey.state.registrations.is_empty();
     if !is_claimed(&subject.root) || has_keys || is_elections_own || args.accept_free_disk {

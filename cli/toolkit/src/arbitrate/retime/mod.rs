@@ -3,35 +3,42 @@
 //! * [`survey`]: reads the log and the disk, and turns the arguments into a goal.
 //! * [`evidence`]: refuses arguments that the log and the disk do not support.
 //! * [`stage`]: runs one arbiter, and claims the log.
+//! * [`moving`]: `qctl log move`, which wins the disk in the same way.
 //! * [`report`]: the plan and the result, as text and JSON.
 
 mod evidence;
+pub(crate) mod moving;
 pub(crate) mod report;
 mod stage;
 mod survey;
 
+use super::quorum_log::LogAccess;
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure, Outcome};
 use crate::common::interrupt::UndoOnSignal;
 use crate::common::words::quoted;
 use crate::disk::plan::is_unstable_name;
 use crate::log::retime::Args;
-use quorum_protocol::arbitration::internal::retime::{Refusal, Retime};
+use crate::log::taking::Taking;
+use qlog::Epoch;
+use quorum_arbiter::arbiter::Ownership;
+use quorum_protocol::arbitration::internal::retime::{Refusal, Retime, Survey};
 use report::{Progress, RetimeReport};
+use stage::Worker;
 use std::collections::BTreeSet;
 use survey::Subject;
 
 /// Prints the plan, and carries it out if the user has confirmed it.
 pub(crate) fn run(args: &Args, context: &mut Context) -> Result<Exit, Failure> {
     let signals = UndoOnSignal::catch(context.output.is_json());
-    let (subject, goal, mut survey) = Subject::open(args, context)?;
-    let mut retime = Retime::new(goal);
+    let (subject, goal, survey) = Subject::open(&args.taking, Some(args), context)?;
+    let retime = Retime::new(goal);
     let stages = retime.preview(&survey);
     let stages = stages.map_err(|why| refusal(why, &subject))?;
     let mut report = RetimeReport::plan(&subject, retime.goal(), &survey, stages);
     if report.progress == Progress::Planned {
         evidence::check_node(&subject, retime.goal())?;
-        if let Err(failure) = evidence::check_disk(args, &subject, &survey) {
+        if let Err(failure) = evidence::check_disk(&args.taking, &subject, &survey) {
             return Err(failure.with_report(report));
         }
     }
@@ -42,31 +49,53 @@ pub(crate) fn run(args: &Args, context: &mut Context) -> Result<Exit, Failure> {
         return Err(failure.with_report(report));
     }
     signals.set_undo(|| "the log has either its old or its new times".to_owned());
-    let (mut outcome, mut warned) = (Outcome::None, BTreeSet::new());
-    loop {
-        let stage = retime.next_stage(&survey);
-        let Some(stage) = stage.map_err(|why| refusal(why, &subject).outcome(outcome))? else {
-            break;
-        };
-        let text = report::describe_stage(stage.task, &stage.times, retime.goal());
-        context.output.message(&text);
-        stage::run(args, &subject, &mut retime, stage, &mut warned, context).map_err(
-            |failure| {
-                let is_unknown = failure.outcome == Outcome::Unknown;
-                failure.outcome(if is_unknown {
-                    Outcome::Unknown
-                } else {
-                    outcome
-                })
-            },
-        )?;
-        outcome = Outcome::Done;
-        let found = subject.survey_again(retime.goal().mode, context);
-        (survey, report.epoch) = found.map_err(|failure| failure.outcome(outcome))?;
-    }
+    let relabel = |log: &LogAccess, retime: &Retime, ownership: &Ownership, _: &Context| {
+        stage::relabel(&subject, log, retime, ownership)
+    };
+    report.epoch = run_stages(&args.taking, &subject, retime, survey, &relabel, context)?;
     signals.clear_undo();
     report.complete();
     context.output.report(&report).map(|()| Exit::Done)
+}
+
+/// Runs stages until none is left. Returns the log's last epoch.
+fn run_stages(
+    args: &Taking,
+    subject: &Subject,
+    mut retime: Retime,
+    mut survey: Survey,
+    work: Worker<'_>,
+    context: &mut Context,
+) -> Result<Epoch, Failure> {
+    let (mut outcome, mut warned, mut epoch) = (Outcome::None, BTreeSet::new(), subject.root.epoch);
+    loop {
+        let stage = retime.next_stage(&survey);
+        let Some(stage) = stage.map_err(|why| refusal(why, subject).outcome(outcome))? else {
+            return Ok(epoch);
+        };
+        let text = report::describe_stage(stage.task, &stage.times, retime.goal());
+        context.output.message(&text);
+        stage::run(
+            args,
+            subject,
+            &mut retime,
+            stage,
+            work,
+            &mut warned,
+            context,
+        )
+        .map_err(|failure| {
+            let is_unknown = failure.outcome == Outcome::Unknown;
+            failure.outcome(if is_unknown {
+                Outcome::Unknown
+            } else {
+                outcome
+            })
+        })?;
+        outcome = Outcome::Done;
+        let found = subject.survey_again(retime.goal().mode, context);
+        (survey, epoch) = found.map_err(|failure| failure.outcome(outcome))?;
+    }
 }
 
 fn confirm(args: &Args, subject: &Subject, token: &str) -> Result<(), Failure> {

@@ -131,6 +131,10 @@ pub(super) fn describe_stage(task: Task, times: &Times, goal: &Goal) -> String {
             "take the disk with {name}, wait until an old owner must have stopped, and write the \
              new times (about {wait})"
         ),
+        Task::Move => format!(
+            "take the disk with {name}, wait until an old owner must have stopped (about {wait}), \
+             copy the log, and retire the old one"
+        ),
         Task::Finish => format!("hold the disk with {name}, and hand it over (about {wait})"),
     }
 }
@@ -234,6 +238,7 @@ impl Report for RetimeReport {
                 Task::Displace => "displace",
                 Task::Relabel => "relabel",
                 Task::Finish => "finish",
+                Task::Move => "move",
             },
             times: TimesDocument::of(times, mode),
             wait_ms: ms(wait_of(times)),

@@ -1,4 +1,4 @@
-//! Runs one stage of a change of times: an arbiter that contends once, and claims the log.
+//! Runs one stage of a change of times, or of a move: an arbiter that contends once.
 
 use super::survey::{Subject, times_in};
 use crate::arbitrate::outcome::refusal_error;
@@ -10,7 +10,7 @@ use crate::common::exit::{Exit, Failure, Outcome};
 use crate::common::output::print_warning;
 use crate::common::words::quoted;
 use crate::disk::{exclusion, opening};
-use crate::log::retime::Args;
+use crate::log::taking::Taking;
 use qlog::Cluster;
 use quorum_arbiter::arbiter::{
     Arbiter, ArbiterEvent, ContendOptions, LockError, Ownership, Scheduling, StartError, now,
@@ -33,6 +33,18 @@ use std::time::Duration;
 /// How long the threads of the previous stage may keep this host's lock.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// What a stage has done as the owner of the disk.
+pub(super) enum Work {
+    /// Nothing, because the log has another label. The next survey plans for that one.
+    Skipped,
+    Claimed(Box<OwnedLog>),
+    Moved,
+}
+
+/// The function that does the work of a stage.
+pub(super) type Worker<'a> =
+    &'a dyn Fn(&LogAccess, &Retime, &Ownership, &Context) -> Result<Work, Failure>;
+
 /// A running arbiter and its log.
 struct Contender {
     arbiter: Arbiter,
@@ -43,10 +55,11 @@ struct Contender {
 /// Runs a stage to its end. After `Ok`, only a new survey shows what it has achieved. `warned` has
 /// the warnings that earlier stages have printed.
 pub(super) fn run(
-    args: &Args,
+    args: &Taking,
     subject: &Subject,
     retime: &mut Retime,
     stage: Stage,
+    work: Worker<'_>,
     warned: &mut BTreeSet<String>,
     context: &Context,
 ) -> Result<(), Failure> {
@@ -75,7 +88,7 @@ pub(super) fn run(
                 arbiter.feed();
             }
         });
-        let claimed = contender.follow(subject, retime);
+        let claimed = contender.follow(retime, work, context);
         drop(is_running);
         claimed
     });
@@ -83,13 +96,13 @@ pub(super) fn run(
         return Err(exclusion::refusal(&subject.disk.name));
     }
     let stopped = contender.arbiter.join();
-    claimed.map_err(|error| log_failure(subject, &error))?;
+    claimed?;
     verdict(stopped, &subject.disk.name)
 }
 
 /// Passes the guards of every contender, and starts the arbiter.
 fn start(
-    args: &Args,
+    args: &Taking,
     subject: &Subject,
     config: &Config,
     stage: &Stage,
@@ -163,7 +176,12 @@ fn start(
 
 impl Contender {
     /// Carries out the stage's actions until the arbiter has stopped.
-    fn follow(&self, subject: &Subject, retime: &mut Retime) -> Result<(), LogError> {
+    fn follow(
+        &self,
+        retime: &mut Retime,
+        work: Worker<'_>,
+        context: &Context,
+    ) -> Result<(), Failure> {
         let mut result = Ok(());
         for notice in self.arbiter.notices() {
             let ArbiterEvent::Arbitration(event) = &notice.what else {
@@ -176,13 +194,14 @@ impl Contender {
             while let Some(next) = action.take() {
                 match next {
                     Action::Claim => {
-                        match self.claim(subject, retime, &ownership) {
-                            Ok(claimed) => log = Some(claimed),
-                            // The next survey plans for the label that the log has now.
-                            Err(LogError::OtherTimes) => {}
-                            Err(error) => result = Err(error),
+                        let done = work(&self.log, retime, &ownership, context);
+                        let is_done = matches!(done, Ok(Work::Claimed(_) | Work::Moved));
+                        match done {
+                            Ok(Work::Claimed(claimed)) => log = Some(*claimed),
+                            Ok(Work::Moved | Work::Skipped) => {}
+                            Err(failure) => result = Err(failure),
                         }
-                        action = Some(retime.after_claim(log.is_some()));
+                        action = Some(retime.after_claim(is_done));
                     }
                     Action::Park => {
                         if let Some(Err(error)) = log.as_ref().map(OwnedLog::park) {
@@ -197,31 +216,47 @@ impl Contender {
         }
         result
     }
+}
 
-    /// Claims the next epoch with the new label.
-    fn claim(
-        &self,
-        subject: &Subject,
-        retime: &Retime,
-        ownership: &Ownership,
-    ) -> Result<OwnedLog, LogError> {
-        let goal = retime.goal();
-        let open = || {
-            let mut found = qlog::open(self.log.storage_for_owner(ownership)?, &mut ())?;
-            ExpectedCluster::from(goal.name.as_str()).check(found.cluster())?;
-            if !retime.may_claim(times_in(found.cluster())) {
-                return Err(LogError::OtherTimes);
-            }
-            let label = Cluster {
-                name: subject.name.clone(),
-                times: goal.times.to_bytes(),
-            };
-            qlog::internal::relabel(&mut found, label);
-            Ok((found, ()))
+/// Claims the next epoch with the new label.
+pub(super) fn relabel(
+    subject: &Subject,
+    log: &LogAccess,
+    retime: &Retime,
+    ownership: &Ownership,
+) -> Result<Work, Failure> {
+    let goal = retime.goal();
+    let open = || {
+        let mut found = qlog::open(log.storage_for_owner(ownership)?, &mut ())?;
+        check_label(retime, found.cluster())?;
+        let label = Cluster {
+            name: subject.name.clone(),
+            times: goal.times.to_bytes(),
         };
-        let expected = ExpectedCluster::from(goal.name.as_str());
-        Ok(claim_opened(open, ownership, expected, u32::from(goal.node.0))?.log)
+        qlog::internal::relabel(&mut found, label);
+        Ok((found, ()))
+    };
+    let expected = ExpectedCluster::from(goal.name.as_str());
+    match claim_opened(open, ownership, expected, u32::from(goal.node.0)) {
+        Ok(claimed) => Ok(Work::Claimed(Box::new(claimed.log))),
+        Err(error) => after_log_error(subject, &error),
     }
+}
+
+/// Refuses a log whose leaders the stage has not waited for.
+pub(super) fn check_label(retime: &Retime, label: &Cluster) -> Result<(), LogError> {
+    ExpectedCluster::from(retime.goal().name.as_str()).check(label)?;
+    if !retime.may_claim(times_in(label)) {
+        return Err(LogError::OtherTimes);
+    }
+    Ok(())
+}
+
+pub(super) fn after_log_error(subject: &Subject, error: &LogError) -> Result<Work, Failure> {
+    if matches!(error, LogError::OtherTimes) {
+        return Ok(Work::Skipped);
+    }
+    Err(log_failure(subject, error))
 }
 
 fn log_failure(subject: &Subject, error: &LogError) -> Failure {

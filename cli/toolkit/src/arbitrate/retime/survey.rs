@@ -10,14 +10,15 @@ use crate::disk::session::{DiskInfo, Session};
 use crate::disk::times::has_cluster_id;
 use crate::disk::{contents, opening};
 use crate::log::create::DEFAULT_CLUSTER_NAME;
-use crate::log::retime::Args;
-use crate::log::{failure, location, unit};
-use qlog::{Cluster, Epoch, Root};
+use crate::log::moving::STORE_NAME;
+use crate::log::taking::Taking;
+use crate::log::{failure, location, retime, unit};
+use qlog::{Cluster, Epoch, Inactive, OpenError, Root};
 use quorum_arbiter::internal::classify::Contents;
 use quorum_arbiter::internal::setup::{OPEN_TIMEOUT, SetupError, unique_name};
 use quorum_protocol::arbitration::internal::retime::{Goal, Guards, Survey};
 use quorum_protocol::arbitration::{KeyParts, Mode, NodeNumber};
-use quorum_protocol::times::internal::{Choice, describe_label, from_label};
+use quorum_protocol::times::internal::{Choice, Profile, describe_label, from_label};
 use quorum_protocol::times::{Demand, Times};
 use scsi::disk::Disk;
 use scsi::reservation::{Key, PersistentState, Verb};
@@ -25,9 +26,6 @@ use std::path::{Path, PathBuf};
 
 /// The beginning of the name in an election's log.
 const ELECTION_PREFIX: &str = "election:";
-
-/// The name in the log of a `qlog::Store`.
-const STORE_NAME: &str = "qlog::Store";
 
 /// The log that gets other times, and its disk.
 pub(super) struct Subject {
@@ -46,12 +44,21 @@ pub(super) struct Subject {
 }
 
 impl Subject {
-    /// Reads the log and the disk, and changes neither.
-    pub(super) fn open(args: &Args, context: &Context) -> Result<(Self, Goal, Survey), Failure> {
-        let (root, past_nodes) = read_log(&args.path, context)?;
+    /// Reads the log and the disk, and changes neither. Without `retime`, the times stay.
+    pub(super) fn open(
+        args: &Taking,
+        retime: Option<&retime::Args>,
+        context: &Context,
+    ) -> Result<(Self, Goal, Survey), Failure> {
+        let (root, inactive, past_nodes) = read_log(&args.path, context)?;
+        if let (Some(why), Some(_)) = (inactive, retime) {
+            return Err(failure::from_open(&args.path, &OpenError::Inactive(why)));
+        }
         let (disk, location) = locate(args)?;
         let mut session = open_disk(disk, context)?;
-        args.consent.check_wwid_prefix(&session)?;
+        if let Some(retime) = retime {
+            retime.consent.check_wwid_prefix(&session)?;
+        }
         (setup::guards(None).check(&session.disk)).map_err(setup::refusal)?;
         let contents = contents::read(&mut session);
         if let Some(content) = contents.shared().filter(|_| !args.accept_shared_content) {
@@ -81,7 +88,10 @@ impl Subject {
             name: subject.name.clone(),
             mode,
             node: subject.choose_node(args, &session.disk, mode, &survey, past_nodes)?,
-            times: resolve(args.choice(), mode)?,
+            times: match retime {
+                Some(retime) => resolve(retime.choice(), mode)?,
+                None => (given.or(logs_times)).unwrap_or(Profile::Default.times(mode)),
+            },
             // The times in a log without a name bind its contenders, but do not make one tag.
             old_times: logs_times.filter(|_| survey.label.is_none()).or(given),
             guards: Guards::ALL_ON,
@@ -99,7 +109,7 @@ impl Subject {
         mode: Mode,
         context: &Context,
     ) -> Result<(Survey, Epoch), Failure> {
-        let (root, _) = read_log(&self.path, context)?;
+        let (root, ..) = read_log(&self.path, context)?;
         if root.id != self.root.id {
             let message = format!("{} now has another log", self.path.display());
             let next = format!("qctl log show {}", quoted(self.path.display()));
@@ -142,7 +152,7 @@ impl Subject {
     /// on this host's nexus that the contender cannot replace.
     fn choose_node(
         &self,
-        args: &Args,
+        args: &Taking,
         disk: &Disk,
         mode: Mode,
         survey: &Survey,
@@ -173,18 +183,18 @@ pub(super) fn times_in(label: &Cluster) -> Option<Times> {
     from_label(&label.times).filter(|_| !label.name.is_empty())
 }
 
-/// Reads the newest superblock, and the nodes of the recent terms.
-fn read_log(path: &Path, context: &Context) -> Result<(Root, Vec<u32>), Failure> {
+/// Reads the newest superblock, why the log accepts no owner, and the nodes of the recent terms.
+fn read_log(path: &Path, context: &Context) -> Result<(Root, Option<Inactive>, Vec<u32>), Failure> {
     require_existing(&path.display().to_string())?;
     let (place, storage) = location::open(path, context)?;
     let unreadable = |error| failure::from_open(path, &error);
-    let root = qlog::peek(&storage).map_err(unreadable)?;
+    let (root, inactive) = qlog::internal::peek_any(&storage).map_err(unreadable)?;
     let name = &root.cluster.name;
     if place.offset > 0 || has_cluster_id(name) {
         return Err(Failure::new(
             Exit::Foreign,
             format!("{} is the quorum disk of a cluster", path.display()),
-            "qctl cluster set profile=NAME   (on one of its nodes)",
+            "qctl cluster set profile=NAME, or qctl cluster disk   (on one of its nodes)",
         ));
     }
     if name == STORE_NAME {
@@ -195,11 +205,11 @@ fn read_log(path: &Path, context: &Context) -> Result<(Root, Vec<u32>), Failure>
     let terms = qlog::internal::history(&storage).map_err(unreadable)?.terms;
     let nodes = terms.iter().map(|term| term.claimant.node);
     let nodes = nodes.chain([root.owner.node]).collect();
-    Ok((root, nodes))
+    Ok((root, inactive, nodes))
 }
 
 /// Returns the name of the disk, and where the log is.
-fn locate(args: &Args) -> Result<(String, LogLocation), Failure> {
+fn locate(args: &Taking) -> Result<(String, LogLocation), Failure> {
     let name = args.path.display().to_string();
     match &args.disk {
         Some(disk) if *disk == name => Ok((name, LogLocation::Disk)),
@@ -229,7 +239,7 @@ fn require_existing(name: &str) -> Result<(), Failure> {
     })
 }
 
-fn choose_name(args: &Args, label: &Cluster) -> Result<String, Failure> {
+fn choose_name(args: &Taking, label: &Cluster) -> Result<String, Failure> {
     match (label.name.as_str(), args.cluster.as_deref()) {
         ("", Some("")) => Err(Failure::usage(
             "the times of contenders without a cluster name cannot be changed",

@@ -40,7 +40,7 @@ struct Gap {
     first_epoch: u64,
     last_epoch: u64,
     /// Whether later terms have displaced these epochs. Otherwise they were not recorded or were
-    /// erased, by version 0.1.4 or earlier or by a salvage.
+    /// erased, by version 0.1.4 or earlier or by a salvage, or the epochs were skipped.
     expired: bool,
     /// Whether the first of these epochs is that of a salvage which has lost no earlier term.
     salvaged: bool,
@@ -138,9 +138,9 @@ impl Document {
             let text = if gap.expired {
                 "earlier terms are no longer kept"
             } else if gap.salvaged {
-                "the log was salvaged"
+                "the log was salvaged or moved"
             } else {
-                "gap: version 0.1.4 or earlier, or a salvage, kept no terms"
+                "gap: epochs that were skipped, or whose terms were not kept"
             };
             rows.push(row(gap.first_epoch, gap.last_epoch, None, text));
         }
@@ -201,7 +201,10 @@ impl Report for Document {
         table.write(page)?;
         let has = if self.handed_over { "has" } else { "has not" };
         match node {
-            0 => writeln!(page, "\nno node has owned this log since it was salvaged")?,
+            0 => writeln!(
+                page,
+                "\nno node has owned this log since it was salvaged or moved"
+            )?,
             _ => writeln!(
                 page,
                 "\nthe last owner, node {node}, {has} handed the log over"

@@ -8,6 +8,7 @@
 //! | [`Task::Displace`] | the times of a key that does not fit the label | does nothing |
 //! | [`Task::Relabel`] | the times in the label | claims an epoch with the new label |
 //! | [`Task::Finish`] | the new times | claims another epoch, and parks the log |
+//! | [`Task::Move`] | the times in the label | moves the log, instead of the last two stages |
 //!
 //! Every contender compares the label with its own times when it claims the log, which it does
 //! while it holds the disk and before it leads. One superblock therefore decides which times can
@@ -81,6 +82,8 @@ pub enum Task {
     Relabel,
     /// Leaves the disk under a key with the new tag.
     Finish,
+    /// Moves the log to another place.
+    Move,
 }
 
 /// One arbiter of the change.
@@ -110,8 +113,8 @@ pub enum Refusal {
 /// What the driver does next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Action {
-    /// Open the log. If [`Retime::may_claim`] agrees, claim it with the new label. Then call
-    /// [`Retime::after_claim`].
+    /// Open the log. If [`Retime::may_claim`] agrees, claim it with the new label, or move it.
+    /// Then call [`Retime::after_claim`].
     Claim,
     /// Stop the arbiter, and leave its reservation in place.
     Keep,
@@ -130,6 +133,7 @@ pub struct Retime {
     /// The key under which this run has last held the disk.
     own_key: Option<Key>,
     is_finished: bool,
+    moves_log: bool,
 }
 
 impl Retime {
@@ -142,6 +146,17 @@ impl Retime {
             stages: 0,
             own_key: None,
             is_finished: false,
+            moves_log: false,
+        }
+    }
+
+    /// Creates a run that wins the disk in the same way, but keeps the times and moves the log.
+    /// The goal's times apply only if neither the log nor a key shows any.
+    #[must_use]
+    pub fn for_move(goal: Goal) -> Self {
+        Self {
+            moves_log: true,
+            ..Self::new(goal)
         }
     }
 
@@ -173,6 +188,10 @@ impl Retime {
             return Ok(Vec::new());
         };
         let (old, new) = (self.old_times(survey)?, self.goal.times);
+        if self.moves_log {
+            let displaces = Some((first.task, first.times)).filter(|it| it.0 == Task::Displace);
+            return Ok(displaces.into_iter().chain([(Task::Move, old)]).collect());
+        }
         let relabels = first.task == Task::Displace && old != new;
         let finishes = first.task != Task::Finish && self.goal.mode == Mode::Persistent;
         let stages = [
@@ -198,7 +217,7 @@ impl Retime {
         };
         is_due.then_some(match task {
             Task::Displace => Action::Keep,
-            Task::Relabel | Task::Finish => Action::Claim,
+            Task::Relabel | Task::Finish | Task::Move => Action::Claim,
         })
     }
 
@@ -212,17 +231,17 @@ impl Retime {
 
     /// Returns how the stage ends.
     pub fn after_claim(&mut self, is_claimed: bool) -> Action {
-        let finishes = |stage: &Stage| stage.task == Task::Finish;
+        let finishes = |stage: &Stage| matches!(stage.task, Task::Finish | Task::Move);
         self.is_finished = is_claimed && self.stage.as_ref().is_some_and(finishes);
         match self.goal.mode {
             Mode::Spc2 => Action::Release,
-            Mode::Persistent if self.is_finished => Action::Park,
+            Mode::Persistent if self.is_finished && !self.moves_log => Action::Park,
             Mode::Persistent => Action::Keep,
         }
     }
 
     fn plan(&self, survey: &Survey) -> Result<Option<Stage>, Refusal> {
-        if self.is_finished && survey.label == Some(self.goal.times) {
+        if self.is_finished && (self.moves_log || survey.label == Some(self.goal.times)) {
             return Ok(None);
         }
         let (old, new) = (self.old_times(survey)?, self.goal.times);
@@ -237,6 +256,7 @@ impl Retime {
         let is_swapped = relabelled_by.is_none() && misfits.is_empty();
         let (task, times) = match stale {
             Some(key) => (Task::Displace, self.times_of(key)?),
+            None if self.moves_log => (Task::Move, old),
             None if survey.label == Some(new) && is_swapped => return Ok(None),
             None if old == new => (Task::Finish, new),
             None if self.stands(Guard::WinsUnderOldTimes) => (Task::Relabel, old),

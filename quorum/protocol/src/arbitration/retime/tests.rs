@@ -128,3 +128,18 @@ fn run_whose_writes_have_no_effect_gives_up() {
     let refusal = (0..=STAGES_MAX).find_map(|_| retime.next_stage(&found).err());
     assert_eq!(refusal, Some(Refusal::KeepsChanging));
 }
+
+#[test]
+fn move_wins_the_disk_under_the_logs_times_and_leaves_it_reserved() {
+    let (own, stale) = (key(OLD, 2), key(NEW, 3));
+    let found = survey(Some(OLD), Some(own), &[stale]);
+    let stages = vec![(Task::Displace, NEW), (Task::Move, OLD)];
+    assert_eq!(Retime::for_move(goal()).preview(&found), Ok(stages));
+    for label in [Some(OLD), None] {
+        let (mut run, found) = (Retime::for_move(goal()), survey(label, Some(own), &[own]));
+        let stage = run.next_stage(&found).unwrap().unwrap();
+        assert_eq!((stage.task, stage.times), (Task::Move, OLD));
+        assert_eq!(run.after_claim(true), Action::Keep);
+        assert_eq!(run.next_stage(&found), Ok(None));
+    }
+}
