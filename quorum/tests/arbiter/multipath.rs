@@ -22,6 +22,8 @@ enum Link {
     /// An ALUA port that accepts reservation commands, but no I/O.
     Standby,
     CutAtNextWrite,
+    /// As before, and the writer never learns of it.
+    CutAndKilledAtNextWrite,
     /// Nothing passes. The write that was in flight may still be delivered.
     Cut(Option<(Cdb, Vec<u8>)>),
 }
@@ -42,6 +44,11 @@ impl Device for Cable {
             (Link::CutAtNextWrite, Write { .. }, Data::Out(bytes)) => {
                 *link = Link::Cut(Some((*cdb, bytes.to_vec())));
                 Err(DeviceError::TimedOut)
+            }
+            (Link::CutAndKilledAtNextWrite, Write { .. }, Data::Out(bytes)) => {
+                *link = Link::Cut(Some((*cdb, bytes.to_vec())));
+                drop(link);
+                std::panic::resume_unwind(Box::new("killed"))
             }
             (Link::Standby, Read { .. } | Write { .. } | TestUnitReady, _) => Ok(Completion {
                 status: Status::CHECK_CONDITION,
@@ -195,6 +202,29 @@ fn an_unfenced_write_holds_back_the_release_and_the_next_term() {
     san.set(0, Link::Up);
     let (_owner, lun, ownership) = san.own();
     continue_log(&lun, &ownership, 1);
+}
+
+#[test]
+fn only_a_kill_during_a_write_holds_back_the_next_term() {
+    for is_writing in [false, true] {
+        let san = San::new();
+        let (mut owner, lun, ownership) = san.own();
+        let log = continue_log(&lun, &ownership, 0);
+        if is_writing {
+            san.set(0, Link::CutAndKilledAtNextWrite);
+            let write = std::panic::AssertUnwindSafe(|| log.append_durable(b"lost"));
+            std::panic::catch_unwind(write).unwrap_err();
+        } else {
+            san.set(0, Link::Cut(None));
+        }
+        drop((owner.stop_feeding(), log, lun));
+        let (disk, lun) = san.open();
+        let started = Arbiter::start_on_disk(disk, Some(&lun), san.world.settings(1));
+        let refusal = started
+            .err()
+            .map(|why| why.to_string().contains("may still arrive"));
+        assert_eq!(refusal, is_writing.then_some(true));
+    }
 }
 
 #[test]

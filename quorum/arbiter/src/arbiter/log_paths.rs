@@ -70,6 +70,26 @@ impl LogPaths {
         self.file.get_or_init(|| file);
     }
 
+    /// Records a write before it is sent, because the process may be killed before it ends.
+    pub(crate) fn on_write_begun(&self, name: &str) {
+        if let Some(file) = self.file_unless_lost() {
+            file.record(name);
+        }
+    }
+
+    /// Forgets that write, unless it was lost.
+    pub(crate) fn on_write_ended(&self) {
+        if let Some(file) = self.file_unless_lost() {
+            file.clear();
+        }
+    }
+
+    fn file_unless_lost(&self) -> Option<&LostWriteFile> {
+        self.file
+            .get()
+            .filter(|_| self.unresolved_write().is_none())
+    }
+
     /// Records a write that has had no response, and wakes the path watcher to resolve it.
     pub(crate) fn on_write_lost(&self, path: PathId, name: &str) {
         if let Some(file) = self.file.get() {

@@ -2,7 +2,8 @@
 //!
 //! On some arrays, registering one path admits the writes of another. If a term ends with a write
 //! that is neither fenced nor drained, the node's next term would let that write land, many epochs
-//! later. So no arbiter starts until the path responds, or the target must have dropped it.
+//! later. So no arbiter starts until the path responds, or the target must have dropped it. The file
+//! also exists while a write is in flight, which is lost if the process is killed.
 
 use super::Settings;
 use super::names::file_name;
@@ -30,7 +31,7 @@ impl LostWriteFile {
     }
 
     pub(super) fn record(&self, path: &str) {
-        // The write has failed already, and its term is safe without the file.
+        // The write's own term is safe without the file.
         let _best_effort = write_public(&self.0, format!("{} {path}", seconds_since_boot()));
     }
 

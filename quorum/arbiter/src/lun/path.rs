@@ -286,9 +286,12 @@ impl IdlePath<'_> {
             Transient::of_completion(done, is_read).is_some_and(|why| why.is_awaited(is_only_path))
         };
         let was_busy = |sent: &Result<Completion, _>| sent.as_ref().is_ok_and(is_awaited);
+        let arbiter = self.path.arbiter.get().filter(|_| is_write);
+        arbiter.inspect(|arbiter| arbiter.on_write_begun(&self.path.name));
         let outcome = busy::repeat(timeout, send, was_busy, may_repeat);
         let outcome = outcome.and_then(|done| interpret(done, &data));
         self.path.record_outcome(is_write, &outcome);
+        arbiter.inspect(|arbiter| arbiter.on_write_ended());
         match outcome {
             Ok(completion) if completion.status == Status::GOOD => Ok(completion.transferred),
             Ok(completion) => Err(Failure::refused(name, &completion, is_read)),
