@@ -21,10 +21,6 @@ const PAGE_BYTES: u16 = 1020;
 /// Puts the disk's paths in doubt unless `path` reports `wwid`. Doubting them at once would make
 /// each path's next command share its timeout with a query, for which a slow disk has no time.
 pub(super) fn recognise(path: &LunPath, wwid: &str, timeout: Duration) -> Result<(), Failure> {
-    // Other kinds of WWID may be NVMe's, whose controllers announce a changed namespace.
-    if !wwid.starts_with("naa.") {
-        return Ok(());
-    }
     let command = Command::Inquiry {
         vpd: Some(DEVICE_IDENTIFICATION),
         allocation_length: PAGE_BYTES,

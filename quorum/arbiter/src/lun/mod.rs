@@ -53,8 +53,8 @@ use pace::TransferSizer;
 use paths::LunPaths;
 use quorum_protocol::arbitration::PathId;
 use scsi::device::{Companion, Data, Device};
-use scsi::disk::Disk;
 use scsi::disk::internal::adapter_transfer_bytes;
+use scsi::disk::{AccessMethod, Disk};
 use scsi::wire::capacity::{ALLOCATION_LENGTH_16, Capacity16};
 use scsi::wire::cdb::{Access, BlockRange, Cdb, Command};
 use std::io;
@@ -125,6 +125,9 @@ struct Shared {
     /// The time limit of each command.
     timeout: Duration,
     is_hosted: bool,
+    /// Whether the unit can be replaced without a unit attention. An NVMe controller announces a
+    /// changed namespace, and the file of a hosted disk stays open.
+    may_be_swapped: bool,
     reads: Mutex<TransferSizer>,
     writes: Mutex<TransferSizer>,
 }
@@ -231,6 +234,9 @@ impl Lun {
             block_bytes: size.block_bytes,
             timeout: hosted.map_or(timeout, |longer| longer.max(timeout)),
             is_hosted: hosted.is_some(),
+            may_be_swapped: hosted.is_none()
+                && (disk.iter().flat_map(|disk| &disk.paths))
+                    .all(|it| it.way != AccessMethod::Nvme),
             reads: pace(READ_BYTES_MAX),
             writes: pace(TRANSFER_BYTES_MAX),
         };

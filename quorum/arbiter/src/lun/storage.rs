@@ -55,12 +55,12 @@ impl AccessRight {
     }
 
     /// Returns whether a write needs no query, because a round has just found this node's
-    /// reservation, or because a successor is waiting for the write.
+    /// reservation.
     fn vouches_for_unit(&self) -> bool {
         let Self::Owned(ownership) = self else {
             return false;
         };
-        now() < ownership.last_proof() + SILENCE_MAX || ownership.check().is_err()
+        now() < ownership.last_proof() + SILENCE_MAX
     }
 
     /// Keeps a read back while a reservation check is overdue, which is from half the age at which
@@ -198,7 +198,7 @@ impl LunStorage {
         let shared = &*self.lun.shared;
         let was_silent = lock(&self.written_at).is_some_and(|at| at.elapsed() >= SILENCE_MAX);
         match &shared.wwid {
-            Some(wwid) if was_silent && !shared.is_hosted && !self.right.vouches_for_unit() => {
+            Some(wwid) if was_silent && shared.may_be_swapped && !self.right.vouches_for_unit() => {
                 identity::recognise(path, wwid, self.right.limit_timeout(shared.timeout)?)
                     .map_err(|failure| self.on_failure(path, failure))
             }

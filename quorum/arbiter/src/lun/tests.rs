@@ -213,14 +213,16 @@ fn good_without_data_does_not_show_that_a_path_has_drained() {
 
 #[test]
 fn a_write_after_a_silence_waits_until_the_unit_is_identified() {
-    let dir = TestDir::new("lun-silence");
-    let mut lun = lun_with(&dir, "at 1 INQUIRY: timeout-without-effect");
-    Arc::get_mut(&mut lun.shared).unwrap().wwid = Some("naa.1".into());
-    let (storage, mut stored) = (lun.unfenced(), [0; 512]);
-    storage.write_at(0, &[1; 512]).unwrap();
-    std::thread::sleep(super::identity::SILENCE_MAX);
-    let error = storage.write_at(0, &[2; 512]).unwrap_err().to_string();
-    assert!(error.contains("INQUIRY"), "{error}");
-    lun.reader().read_at(0, &mut stored).unwrap();
-    assert_eq!(stored, [1; 512]);
+    for wwid in ["naa.1", "eui.1", "t10.vendor-1"] {
+        let dir = TestDir::new("lun-silence");
+        let mut lun = lun_with(&dir, "at 1 INQUIRY: timeout-without-effect");
+        Arc::get_mut(&mut lun.shared).unwrap().wwid = Some(wwid.into());
+        let (storage, mut stored) = (lun.unfenced(), [0; 512]);
+        storage.write_at(0, &[1; 512]).unwrap();
+        std::thread::sleep(super::identity::SILENCE_MAX);
+        let error = storage.write_at(0, &[2; 512]).unwrap_err().to_string();
+        assert!(error.contains("INQUIRY"), "{error}");
+        lun.reader().read_at(0, &mut stored).unwrap();
+        assert_eq!(stored, [1; 512]);
+    }
 }
