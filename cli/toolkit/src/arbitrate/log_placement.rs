@@ -3,6 +3,7 @@
 use super::Args;
 use super::quorum_log::LogLocation;
 use crate::common::exit::Failure;
+use crate::common::words::quoted;
 use nix::sys::statfs::{FsType, statfs};
 use scsi::disk::{AccessMethod, Disk};
 use std::os::unix::fs::MetadataExt;
@@ -60,6 +61,22 @@ pub(super) fn check(args: &Args, disk: &Disk, is_simulated_host: bool) -> Result
         }
         (Some(_) | None, _) => Ok(()),
     }
+}
+
+/// Returns how to create the log, if it is a file on the file system of `--mount`. That is mounted
+/// only while a command runs.
+pub(super) fn creation_hint(args: &Args) -> Option<String> {
+    let (Some(LogLocation::Path(path)), Some(mount)) = (&args.log, &args.mount) else {
+        return None;
+    };
+    is_below(path, mount.directory()).then(|| {
+        format!(
+            "run the same qctl arbitrate once without --log, and with this command: -- qctl log \
+             create {} --size 64MiB --cluster {}",
+            quoted(path.display()),
+            quoted(&args.cluster)
+        )
+    })
 }
 
 fn is_below(path: &Path, directory: &Path) -> bool {

@@ -302,7 +302,8 @@ fn missing_log_error(path: &Path, cluster: &str) -> Failure {
         Exit::NoSuch,
         format!("--log: {} does not exist", path.display()),
         format!(
-            "qctl log create {} --size 64MiB --cluster {}; or --log disk, for a log on the disk itself",
+            "--log disk, for a log on the disk itself; or, in a place that all hosts share: qctl log \
+             create {} --size 64MiB --cluster {}",
             quoted(path.display()),
             quoted(cluster)
         ),

@@ -7,11 +7,13 @@ use super::{Message, Session, instant_to_moment, term_end};
 use crate::arbitrate::mount::Mount;
 use crate::arbitrate::record::What;
 use crate::arbitrate::setup::still_in_use_hint;
-use crate::arbitrate::{event_text, quorum_log};
+use crate::arbitrate::{event_text, log_placement, quorum_log};
 use crate::common::exit::{Exit, Failure, Outcome};
 use quorum_arbiter::keeper::SupervisedCommand;
+use quorum_arbiter::log::LogError;
 use quorum_protocol::internal::outputs::TenancyOutput;
 use quorum_protocol::tenancy::{Input, Output, Phase};
+use std::io;
 use std::time::Duration;
 
 /// Time allowed for releasing the disk, in addition to the time that `Tenancy` spends waiting.
@@ -197,12 +199,12 @@ impl Session<'_> {
             return;
         };
         if let Some(place) = &self.args.log {
-            self.history.failure = Some(quorum_log::unusable_log_error(
-                place,
-                &self.args.disk,
-                &self.args.cluster,
-                &error,
-            ));
+            let (disk, cluster) = (&self.args.disk, &self.args.cluster);
+            let mut failure = quorum_log::unusable_log_error(place, disk, cluster, &error);
+            if matches!(&error, LogError::Storage(why) if why.kind() == io::ErrorKind::NotFound) {
+                failure.next = log_placement::creation_hint(self.args).unwrap_or(failure.next);
+            }
+            self.history.failure = Some(failure);
         }
         self.print_remark(&format!("the quorum log cannot be used: {error}"));
     }
