@@ -4,8 +4,8 @@
 //!   initiator                               target
 //!   AuthMethod=CHAP,None              ──►
 //!                                     ◄──   AuthMethod=CHAP
-//!   CHAP_A=7,5                        ──►
-//!                                     ◄──   CHAP_A=7  CHAP_I=id  CHAP_C=challenge
+//!   CHAP_A=5,7                        ──►
+//!                                     ◄──   CHAP_A=5  CHAP_I=id  CHAP_C=challenge
 //!   CHAP_N=name  CHAP_R=H(id, secret, challenge)
 //!   [CHAP_I=id'  CHAP_C=challenge']   ──►
 //!                                     ◄──   [CHAP_N=name'  CHAP_R=H(id', secret', challenge')]
@@ -38,8 +38,10 @@ pub enum Algorithm {
 }
 
 impl Algorithm {
-    /// The algorithms that we offer, best first.
-    pub const OFFER: &'static str = "7,5";
+    /// The algorithms that we offer, of which a target takes the first that it knows. MD5 comes
+    /// first because only its number means the same everywhere: tgt, and SCST until late 2020, take
+    /// 7 for SHA-1.
+    pub const OFFER: &'static str = "5,7";
 
     /// The algorithm with this number.
     #[must_use]
@@ -233,6 +235,13 @@ mod tests {
         assert_eq!(Algorithm::choose("5,7"), Some(Algorithm::Md5));
         assert_eq!(Algorithm::choose("6"), None);
         assert_eq!(Algorithm::choose(""), None);
+    }
+
+    #[test]
+    fn only_a_target_without_md5_chooses_the_ambiguous_number() {
+        let choice = |known: &[&str]| Algorithm::OFFER.split(',').find(|one| known.contains(one));
+        assert_eq!(choice(&["7", "5"]), Some("5"));
+        assert_eq!(choice(&["6", "7", "8"]), Some("7"));
     }
 
     #[test]
