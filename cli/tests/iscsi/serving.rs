@@ -1,6 +1,6 @@
 //! `qctl target serve`, and the errors for invalid URLs.
 
-use super::world::{Disk, Hosts, RunningProcess};
+use super::world::{Disk, Hosts, Kind, RunningProcess, tgtadm};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt;
@@ -54,6 +54,88 @@ fn each_url_error_has_its_own_message_and_code() {
         assert!(!printed.contains("%secret"), "{printed}");
     }
     assert_eq!(show(&disk, &disk.url, &[]).0, Some(0));
+}
+
+#[test]
+fn no_command_repeats_a_password() {
+    let hosts = Hosts::new();
+    for url in [
+        "iscsi://me%a/hush@127.0.0.1:1/iqn.a/0",
+        "iser://me:hush@127.0.0.1:1/iqn.a/0",
+        "iscsi://127.0.0.1:1/iqn.a/0?target_user=it&target_password=hush",
+    ] {
+        let log = format!("--log={url}");
+        for line in [
+            &["disk", "show", url][..],
+            &["disk", "show", "--", url],
+            &["disk", "pr", "keys", url, url],
+            &["disk", "hand-over", url],
+            &["arbitrate", "/dev/null", &log, "--", "true"],
+            &["no-such-command", url],
+        ] {
+            let (code, document, stderr) = hosts.run(1, line);
+            let printed = format!("{document} {stderr}");
+            assert_eq!(code, Some(1), "{line:?}: {printed}");
+            assert!(printed.contains("--chap-file"), "{line:?}: {printed}");
+            assert!(!printed.contains("hush"), "{line:?}: {printed}");
+        }
+    }
+}
+
+#[test]
+fn the_arguments_of_a_supervised_command_may_have_a_password() {
+    let url = "iscsi://me%hush@127.0.0.1:1/iqn.a/0";
+    let (_, document, stderr) = Hosts::new().run(1, &["arbitrate", "/dev/null", "--", "true", url]);
+    let printed = format!("{document} {stderr}");
+    assert!(printed.contains("/dev/null"), "{printed}");
+}
+
+#[test]
+fn names_may_have_capitals_and_underscores() {
+    let initiator = "iqn.2026-01.test:Host_1";
+    let disk = Disk::serve_with_qctl(&["--iqn=iqn.2026-01.test:NAS-1", "--allow", initiator]);
+    let pr = |initiator: &str, words: &[&str]| {
+        let line = [&["--initiator", initiator, "disk", "pr"], words].concat();
+        let (code, document, stderr) = disk.hosts.run(1, &line);
+        assert_eq!(code, Some(0), "{line:?}: {document} {stderr}");
+    };
+    pr(initiator, &["register", &disk.url, "--key=0xa"]);
+    // Without --key, the host must recognise its own registration.
+    pr(initiator, &["reserve", &disk.url, "--type=we"]);
+    let escaped = disk.url.replace(":NAS", "%3ANAS");
+    pr(&initiator.to_lowercase(), &["release", &escaped]);
+}
+
+#[test]
+#[ignore = "needs tgtd; `.ci/run` runs it"]
+fn tgt_accepts_chap_and_a_name_with_capitals() {
+    let disk = Disk::new(Kind::Tgt);
+    for (account, direction) in [("node", ""), ("disk", " --outgoing")] {
+        let user = format!("--mode account --user {account}");
+        assert!(tgtadm(
+            &disk.hosts,
+            &format!("--op new {user} --password secret-of-{account}")
+        ));
+        assert!(tgtadm(
+            &disk.hosts,
+            &format!("--op bind {user} --tid 1{direction}")
+        ));
+    }
+    for (secrets, expected) in [
+        ("initiator node secret-of-node\n", 0),
+        (
+            "initiator node secret-of-node\ntarget disk secret-of-disk\n",
+            0,
+        ),
+        ("initiator node secret-of-disk\n", 15),
+    ] {
+        let path = disk.hosts.file("chap");
+        std::fs::write(&path, secrets).unwrap();
+        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
+        let option = format!("--chap-file={}", path.display());
+        let (code, printed) = show(&disk, &disk.url, &[&option]);
+        assert_eq!(code, Some(expected), "{secrets}: {printed}");
+    }
 }
 
 #[test]

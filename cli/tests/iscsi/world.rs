@@ -116,16 +116,8 @@ impl Disk {
             .stdout(Stdio::piped())
             .stderr(Stdio::null());
         let server = RunningProcess::spawn(tgtd);
-        let admin = |args: &str| {
-            let mut tgtadm = Command::new("tgtadm");
-            tgtadm
-                .args(["-C", "0", "--lld", "iscsi"])
-                .args(args.split(' '))
-                .env("TGT_IPC_SOCKET", hosts.file("ipc"))
-                .stderr(Stdio::null());
-            tgtadm.status().unwrap().success()
-        };
-        let name = "iqn.2026-01.test:tgt";
+        let admin = |args: &str| tgtadm(&hosts, args);
+        let name = "iqn.2026-01.test:Tgt_1";
         until("tgtd to listen", || {
             admin(&format!("--op new --mode target --tid 1 -T {name}")).then_some(())
         });
@@ -179,4 +171,15 @@ impl Disk {
         }
         RunningProcess::spawn(command)
     }
+}
+
+/// Configures the tgt of these hosts, and returns whether that has worked.
+pub(crate) fn tgtadm(hosts: &Hosts, args: &str) -> bool {
+    let mut tgtadm = Command::new("tgtadm");
+    tgtadm
+        .args(["-C", "0", "--lld", "iscsi"])
+        .args(args.split(' '))
+        .env("TGT_IPC_SOCKET", hosts.file("ipc"))
+        .stderr(Stdio::null());
+    tgtadm.status().unwrap().success()
 }

@@ -237,6 +237,10 @@ fn open_waiting(
     match scheme {
         Some("emu") => open_emulated(name, options),
         Some("iscsi") => open_iscsi(name, options, wait, patience),
+        Some("iser") => Err(OpenError::BadName {
+            name: crate::internal::passwords::redact(name),
+            why: "iSER needs the kernel's initiator; log in with iscsiadm".to_owned(),
+        }),
         Some(_) | None => open_node(name, options),
     }
 }

@@ -18,6 +18,7 @@ pub mod lock_file;
 #[cfg(feature = "linux")]
 pub mod names;
 pub mod own;
+pub mod passwords;
 pub mod places;
 pub mod registration;
 mod sending;

@@ -122,7 +122,7 @@ fn same_nexus(ours: &NexusId, theirs: &NexusId) -> bool {
 }
 
 /// Returns whether both IDs name the same initiator port. An iSCSI ID without a session matches
-/// every session of its initiator.
+/// every session of its initiator. Case is ignored, because LIO reports names in lower case.
 fn same_port(ours: &TransportId, theirs: &TransportId) -> bool {
     match (ours, theirs) {
         (
@@ -133,7 +133,8 @@ fn same_port(ours: &TransportId, theirs: &TransportId) -> bool {
             },
         ) => {
             let isids = known_isid(*isid).zip(known_isid(*their_isid));
-            ours == theirs && isids.is_none_or(|(isid, their_isid)| isid == their_isid)
+            ours.eq_ignore_ascii_case(theirs)
+                && isids.is_none_or(|(isid, their_isid)| isid == their_isid)
         }
         _ => ours == theirs,
     }

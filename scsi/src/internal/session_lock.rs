@@ -70,7 +70,8 @@ impl SessionLock {
 fn file_of(disk: &str) -> Option<String> {
     let (url, session) = split_session(disk).ok()?;
     let session = session.unwrap_or(0);
-    Some(format!("{FILE}-{session}-{}", Url::parse(url).ok()?.target))
+    let target = Url::parse(url).ok()?.target.to_ascii_lowercase();
+    Some(format!("{FILE}-{session}-{target}"))
 }
 
 impl From<LockError> for DiskError {

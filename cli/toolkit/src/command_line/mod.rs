@@ -10,6 +10,7 @@
 //! | [`fish`] | the completion script for fish |
 //! | [`hints`] | suggestions for users who type another tool's command |
 //! | [`sg_persist`] | the same for the options of sg_persist |
+//! | [`passwords`] | refuses a URL with a password |
 //! | [`usage`] | the usage line of an error |
 
 mod completions;
@@ -17,6 +18,7 @@ mod fish;
 mod hints;
 mod overview;
 mod page;
+mod passwords;
 mod root;
 mod sg_persist;
 pub mod tables;
@@ -47,7 +49,9 @@ prints JSON with --json; `qctl schema` lists the schemas.";
 
 /// Parses the program's arguments. A request for help or the version is an error too.
 pub fn parse<V: Variant>(arguments: &[OsString]) -> Result<Cli<V>, clap::Error> {
-    let mut matches = root_command::<V>().try_get_matches_from(arguments)?;
+    let root = root_command::<V>();
+    passwords::refuse_in_urls(&root, arguments)?;
+    let mut matches = root.try_get_matches_from(arguments)?;
     Cli::from_arg_matches_mut(&mut matches)
 }
 

@@ -8,6 +8,7 @@ use crate::common::exit::Failure;
 use crate::pacemaker::host_name;
 use quorum_arbiter::internal::classify::FENCE_AGENT_MAGIC;
 use scsi::internal::hash::fnv1a64;
+use scsi::internal::passwords;
 use scsi::reservation::Key;
 use std::io::{self, Read};
 use std::time::Duration;
@@ -93,6 +94,11 @@ impl Args {
     /// Returns the names that the configured disks have on this host.
     pub(super) fn disks(&self) -> Result<Vec<String>, Failure> {
         let text = self.devices.as_deref().unwrap_or_default();
+        // Standard input has not passed the check of the arguments.
+        if passwords::is_in_url(&text.replace(' ', ",")) {
+            let next = "remove the password from the parameter `devices`";
+            return Err(Failure::usage(passwords::REFUSAL, next));
+        }
         let (host, mut disks) = (host_name(), Vec::<String>::new());
         // The portals of a URL are separated by commas too, and end at its first slash.
         let lacks_target = |disk: &str| {

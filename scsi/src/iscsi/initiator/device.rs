@@ -161,7 +161,7 @@ impl IscsiDevice {
     /// Creates the device and starts its keep-alive thread.
     pub(super) fn from_nexus(nexus: Nexus) -> Result<Self, ConnectError> {
         let initiator = TransportId::Iscsi {
-            name: nexus.options.initiator.clone(),
+            name: nexus.options.initiator.to_ascii_lowercase(),
             isid: Some(nexus.options.isid.0),
         };
         let shared = Arc::new(Shared {

@@ -322,7 +322,8 @@ fn start_device(nexus: Nexus) -> Result<IscsiDevice, OpenError> {
 fn nexus_id(session: &SessionOptions, isid: Isid) -> NexusId {
     NexusId::Scsi {
         initiator: TransportId::Iscsi {
-            name: session.initiator.clone(),
+            // Two spellings of a name are one nexus to most targets, and so share their locks.
+            name: session.initiator.to_ascii_lowercase(),
             isid: Some(isid.0),
         },
         relative_target_port: None,

@@ -5,7 +5,8 @@
 //! A URL must not contain a password, because URLs are visible in the process list and in logs.
 //! Secrets come from a file ([`crate::iscsi::keyring`]).
 
-use crate::iscsi::name::check_name;
+use crate::internal::passwords;
+use crate::iscsi::name::check_sendable;
 use crate::iscsi::pdu::Lun;
 use std::fmt;
 
@@ -67,13 +68,11 @@ impl Url {
         path_name(portal, &self.target, self.lun)
     }
 
-    /// Redacts a URL for display. The part before the `@` is omitted, because it may be a secret.
+    /// Redacts a URL for display. The part before the `@` and the parameters are omitted, because
+    /// they may be secrets.
     #[must_use]
     pub fn redact_for_display(text: &str) -> String {
-        match text.rsplit_once('@') {
-            Some((_, rest)) => format!("iscsi://…@{rest}"),
-            None => text.to_owned(),
-        }
+        passwords::redact(text)
     }
 
     /// Parses a URL.
@@ -81,28 +80,35 @@ impl Url {
     /// # Errors
     /// Returns a description of the problem, which never includes a possible password.
     pub fn parse(text: &str) -> Result<Self, String> {
+        if passwords::is_in_url(text) {
+            return Err(passwords::REFUSAL.to_owned());
+        }
         let rest = split_session(text)?
             .0
             .strip_prefix("iscsi://")
             .ok_or("the URL must begin with iscsi://")?;
+        if rest.contains('?') {
+            let why = "the only parameter of a URL is ?session=N; the target decides about \
+                       digests, and its CHAP name belongs into the file of --chap-file";
+            return Err(why.to_owned());
+        }
         let (authority, path) = rest
             .split_once('/')
             .ok_or("expected /TARGET/LUN after the portal")?;
         let (user, portals) = match authority.rsplit_once('@') {
-            Some((user, portals)) => (Some(parse_user(user)?), portals),
+            Some(("", _)) => return Err("expected a user name before @".to_owned()),
+            Some((user, portals)) => (Some(user.to_owned()), portals),
             None => (None, authority),
         };
-        let portals = portals
-            .split(',')
-            .map(parse_portal)
-            .collect::<Result<Vec<_>, _>>()?;
+        let portals = parse_portals(portals)?;
         if portals.len() > PORTALS_MAX {
             return Err(format!("at most {PORTALS_MAX} portals are allowed"));
         }
         let (target, lun) = path
             .rsplit_once('/')
             .ok_or("expected /LUN after the target name")?;
-        check_name(target)?;
+        let target = decode_escapes(target)?;
+        check_sendable(&target)?;
         let lun = (!lun.is_empty() && lun.bytes().all(|byte| byte.is_ascii_digit()))
             .then(|| lun.parse().ok().and_then(Lun::from_number))
             .flatten()
@@ -110,7 +116,7 @@ impl Url {
         Ok(Self {
             user,
             portals,
-            target: target.to_owned(),
+            target,
             lun,
         })
     }
@@ -127,18 +133,39 @@ pub(crate) fn split_session(text: &str) -> Result<(&str, Option<u8>), String> {
     Ok((url, Some(number)))
 }
 
-fn parse_user(user: &str) -> Result<String, String> {
-    if user.contains(['%', ':']) {
-        return Err(
-            "a password in a URL is visible to all users in the process list; put it in a \
-             file and use --chap-file"
-                .to_owned(),
-        );
+/// Decodes `%XX`, as in `%3A` for the colon of a target's name.
+fn decode_escapes(text: &str) -> Result<String, String> {
+    let mut parts = text.split('%');
+    let mut decoded = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (byte, rest) = part
+            .split_at_checked(2)
+            .and_then(|(digits, rest)| Some((u8::from_str_radix(digits, 16).ok()?, rest)))
+            .filter(|(byte, _)| byte.is_ascii())
+            .ok_or(
+                "in a target's name, % must begin the code of an ASCII character, such as %3A",
+            )?;
+        decoded.push(char::from(byte));
+        decoded.push_str(rest);
     }
-    if user.is_empty() {
-        return Err("expected a user name before @".to_owned());
+    Ok(decoded)
+}
+
+/// Parses a list of portals. `iscsiadm` prints the number of its group after each one, which is
+/// skipped, because a login does not need it.
+fn parse_portals(text: &str) -> Result<Vec<Portal>, String> {
+    let is_group = |word: &&str| word.parse::<u16>().is_ok();
+    let (mut words, mut portals) = (text.split(',').peekable(), Vec::new());
+    while let Some(word) = words.next() {
+        if is_group(&word) {
+            return Err(format!(
+                "expected a host name or an address instead of {word}"
+            ));
+        }
+        portals.push(parse_portal(word)?);
+        words.next_if(is_group);
     }
-    Ok(user.to_owned())
+    Ok(portals)
 }
 
 fn parse_portal(text: &str) -> Result<Portal, String> {
@@ -206,15 +233,35 @@ mod tests {
     }
 
     #[test]
+    fn a_portal_may_have_its_group_as_iscsiadm_prints_it() {
+        let url = Url::parse("iscsi://a:3260,1,[::1]:2,1026,b/iqn.a/0").unwrap();
+        let portals: Vec<_> = url.portals.iter().map(Portal::to_string).collect();
+        assert_eq!(portals, ["a:3260", "[::1]:2", "b:3260"]);
+    }
+
+    #[test]
+    fn a_targets_name_is_kept_as_typed_except_for_escapes() {
+        for (typed, name) in [
+            ("iqn.a:NAS-1.Target_1", "iqn.a:NAS-1.Target_1"),
+            ("disk1", "disk1"),
+            ("iqn.a%3Ab%3ac", "iqn.a:b:c"),
+        ] {
+            let url = Url::parse(&format!("iscsi://h/{typed}/0")).unwrap();
+            assert_eq!(url.target, name);
+        }
+    }
+
+    #[test]
     fn a_password_is_refused_and_not_repeated() {
-        for with_password in ["iscsi://me%hush@h/iqn.a/0", "iscsi://me:hush@h/iqn.a/0"] {
+        for with_password in [
+            "iscsi://me%hush@h/iqn.a/0",
+            "iscsi://me:hush@h/iqn.a/0",
+            "iscsi://me%a/hush@h/iqn.a/0",
+            "iscsi://h/iqn.a/0?target_user=it&target_password=hush",
+        ] {
             let why = Url::parse(with_password).unwrap_err();
             assert!(why.contains("--chap-file"), "{why}");
             assert!(!why.contains("hush"), "{why}");
-            assert_eq!(
-                Url::redact_for_display(with_password),
-                "iscsi://…@h/iqn.a/0"
-            );
         }
     }
 
@@ -234,9 +281,13 @@ mod tests {
             ("iscsi://[::1/iqn.a/0", "bracket"),
             ("iscsi://[::1]x/iqn.a/0", ":PORT"),
             ("iscsi://@h/iqn.a/0", "user"),
-            ("iscsi://h/disk/0", "iqn."),
+            ("iscsi://1/iqn.a/0", "host name"),
+            ("iscsi://h,1,2/iqn.a/0", "host name"),
+            ("iscsi://h//0", "bytes"),
+            ("iscsi://h/iqn.a%3/0", "%3A"),
+            ("iscsi://h/iqn.a/0?header_digest=crc32c", "digests"),
             ("iscsi://h/iqn.a b/0", "invalid character"),
-            ("iscsi://h/iqn.A/0", "invalid character"),
+            ("iscsi://h/iqn.a%2Fb/0", "invalid character"),
         ] {
             let why = Url::parse(text).unwrap_err();
             assert!(why.contains(word), "{text}: {why}");

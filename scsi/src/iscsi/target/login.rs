@@ -225,14 +225,18 @@ impl Login {
         if !self.discovery {
             match offer.get("TargetName") {
                 None => return Err(LoginStatus::MISSING_PARAMETER),
-                Some(name) if name != rules.target => return Err(LoginStatus::NOT_FOUND),
+                Some(name) if !name.eq_ignore_ascii_case(rules.target) => {
+                    return Err(LoginStatus::NOT_FOUND);
+                }
                 Some(_) => {}
             }
         }
-        if !rules.allowed.is_empty() && !rules.allowed.iter().any(|one| one == initiator) {
+        let is_caller = |one: &String| one.eq_ignore_ascii_case(initiator);
+        if !rules.allowed.is_empty() && !rules.allowed.iter().any(is_caller) {
             return Err(LoginStatus::AUTHORIZATION_FAILURE);
         }
-        self.initiator = Some(initiator.to_owned());
+        // RFC 7143 4.2.7.1 compares names in lower case.
+        self.initiator = Some(initiator.to_ascii_lowercase());
         Ok(())
     }
 

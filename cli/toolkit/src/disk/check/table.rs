@@ -6,7 +6,6 @@ use crate::common::exit::{Exit, Failure};
 use crate::common::output::Report;
 use crate::common::table::{Column, Table};
 use schemars::JsonSchema;
-use scsi::iscsi::initiator::Url;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};
@@ -17,13 +16,7 @@ pub(super) struct Checks(Vec<(String, Result<Check, Failure>)>);
 
 impl Checks {
     pub(super) fn push(&mut self, name: &str, result: Result<Check, Failure>) {
-        // Even a rejected URL may contain a secret.
-        let name = if name.starts_with("iscsi:") {
-            Url::redact_for_display(name)
-        } else {
-            name.to_owned()
-        };
-        self.0.push((name, result));
+        self.0.push((name.to_owned(), result));
     }
 
     /// Returns the failure of the first disk that could not be checked.

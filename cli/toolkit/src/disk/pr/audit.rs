@@ -147,7 +147,7 @@ fn is_earlier_session(session: &Session, nexus: &NexusId) -> bool {
         Some(NexusId::Scsi {
             initiator: TransportId::Iscsi { name, .. },
             ..
-        }) => name == theirs,
+        }) => name.eq_ignore_ascii_case(theirs),
         Some(NexusId::Scsi { .. } | NexusId::Nvme { .. }) | None => false,
     })
 }

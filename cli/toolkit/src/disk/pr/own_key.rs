@@ -230,7 +230,7 @@ pub(super) fn is_dead_path(session: &Session, entry: &Registration, own: Attribu
             // If every portal in the URL works, the session belongs to a portal that the URL omits.
             first.way == AccessMethod::Iscsi
                 && session.lacks_paths()
-                && ours == theirs
+                && ours.eq_ignore_ascii_case(theirs)
                 && portals.any(|portal| verbs_isid(portal).0 == isid)
         }
         Attribution::Unknown => false,
@@ -245,7 +245,7 @@ pub(super) fn is_foreign(session: &Session, entry: &Registration, own: Attributi
         let mut ports = paths
             .iter()
             .filter_map(|path| own::iscsi_port(path.nexus.as_ref()));
-        ports.any(|(ours, _)| ours == theirs)
+        ports.any(|(ours, _)| ours.eq_ignore_ascii_case(theirs))
     });
     // If the kernel manages the disk, a missing path may use an initiator port that no known path
     // uses.

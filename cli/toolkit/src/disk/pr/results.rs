@@ -6,7 +6,6 @@ use crate::common::output::{
     self, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE,
 };
 use schemars::JsonSchema;
-use scsi::iscsi::initiator::Url;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};
@@ -34,12 +33,7 @@ impl DiskResult {
         drop(report.map(|report| report.text(&mut text)));
         drop(failure.map(|failure| output::write_failure_text(&mut text, failure)));
         Self {
-            // Redact iSCSI URLs, because even a rejected URL may contain a secret.
-            name: if name.starts_with("iscsi:") {
-                Url::redact_for_display(name)
-            } else {
-                name.to_owned()
-            },
+            name: name.to_owned(),
             exit,
             error: failure.map(|failure| (failure.outcome, failure.message.clone())),
             document: Value::Object(output::build_json_document(report, failure)),

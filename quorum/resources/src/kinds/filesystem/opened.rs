@@ -184,7 +184,8 @@ pub(super) fn may_be_same_port(own: &NexusId, theirs: &NexusId) -> bool {
                 },
             ) => {
                 let sessions = isid.zip(*their_isid);
-                name == their_name && sessions.is_none_or(|(own, theirs)| own == theirs)
+                name.eq_ignore_ascii_case(their_name)
+                    && sessions.is_none_or(|(own, theirs)| own == theirs)
             }
             _ => own == theirs,
         },
