@@ -116,3 +116,21 @@ fn hand_over_during_a_pause_advises_waiting() {
         owner.until("command-thawed");
     });
 }
+
+#[test]
+fn a_target_that_cannot_store_registrations_is_named_instead_of_the_node_number() {
+    let disk = Disk::serve_with_qctl(&["--fault=on REGISTER: sense 02/08/00"]);
+    let register = ["disk", "pr", "register", &disk.url, "--key=0xa"];
+    let (code, document, _) = disk.hosts.run(1, &register);
+    assert_eq!(
+        document["error"]["outcome"], "unknown",
+        "{code:?} {document}"
+    );
+
+    let arbitrate = ["arbitrate", &disk.url, "--node=2", "--profile=fast"];
+    let output = disk.hosts.qctl(2, &arbitrate).output().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let (_, error) = printed.rsplit_once("\"error\"").unwrap();
+    assert!(error.contains("its file for APTPL"), "{error}");
+    assert!(!error.contains("--node"), "{error}");
+}

@@ -1,28 +1,21 @@
 //! Sends reservation operations on a disk whose paths may be down or on standby.
 
 use super::busy;
+use super::transient::sense_of;
 use crate::disk::Path;
-use crate::reservation::{Answer, Capabilities, PersistentState, Refusal, Reply, Unsent, Verb};
+use crate::reservation::{Answer, Capabilities, PersistentState, Reply, Unsent, Verb};
 use crate::reservations::over_device::ATTENTIONS_MAX;
+use crate::wire::sense::key;
 use std::time::Duration;
 
 /// Returns whether the response indicates a failure of this path only. An ALUA port that is not
-/// active reports "not ready, not accessible" (SPC-4 5.15.2.4.4), and NVMe has a status code type
-/// for errors of a path.
+/// active reports "not ready, not accessible" (SPC-4 5.15.2.4.4).
 #[must_use]
 pub fn is_path_failure(answer: &Answer) -> bool {
-    match answer {
-        Answer::NotSent(_) | Answer::OutcomeUnknown(_) => true,
-        Answer::Refused(Refusal::Sense(sense)) => {
-            sense.key == 0x02 && sense.asc == 0x04 && (0x0a..=0x0c).contains(&sense.ascq)
-        }
-        Answer::Refused(Refusal::Nvme(status)) => (status >> 8) & 0x7 == 0x3,
-        Answer::Done(_)
-        | Answer::Conflict { .. }
-        | Answer::Attention(_)
-        | Answer::Refused(_)
-        | Answer::Unsupported => false,
-    }
+    matches!(answer, Answer::NotSent(_) | Answer::OutcomeUnknown(_))
+        || sense_of(answer).is_some_and(|sense| {
+            sense.key == key::NOT_READY && sense.asc == 0x04 && (0x0a..=0x0c).contains(&sense.ascq)
+        })
 }
 
 /// Returns whether the disk lacks the operation or one of its options. Any ILLEGAL REQUEST counts,
@@ -30,7 +23,7 @@ pub fn is_path_failure(answer: &Answer) -> bool {
 #[must_use]
 pub fn is_rejected_request(answer: &Answer) -> bool {
     matches!(answer, Answer::Unsupported)
-        || matches!(answer, Answer::Refused(Refusal::Sense(sense)) if sense.key == 0x05)
+        || sense_of(answer).is_some_and(|sense| sense.key == key::ILLEGAL_REQUEST)
 }
 
 /// Reads the reservation state through the first path that works.

@@ -326,8 +326,8 @@ fn exit_for_sense(sense: &Sense) -> Exit {
 fn exit_for_nvme_status(status: u16) -> Exit {
     match status & 0x7ff {
         0x001 => Exit::Unsupported,
-        0x007 => Exit::Aborted,
-        0x082 => Exit::NotReady,
+        0x007 | 0x01b => Exit::Aborted,
+        0x021 | 0x022 | 0x082 | 0x301..=0x303 => Exit::NotReady,
         0x083 => Exit::Conflict,
         0x285 => Exit::Miscompare,
         0x280..=0x2ff => Exit::Medium,

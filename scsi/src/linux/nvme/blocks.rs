@@ -321,7 +321,7 @@ impl<C: Calls> Blocks<C> {
             Failure::Unknown(format!("{name}: {}", errno::describe(error)))
         })?;
         let status = NvmeStatus(u16::try_from(status).unwrap_or(u16::MAX));
-        Err(match block::scsi_failure(status) {
+        Err(match status.scsi_failure() {
             Some((status, sense)) => Failure::Refused(status, sense),
             None => Failure::Unknown(format!("{name}: {status}")),
         })

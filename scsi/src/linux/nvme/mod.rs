@@ -40,6 +40,7 @@ pub(super) use namespace::{Namespace, User};
 
 use super::abi::NvmePassthruCmd;
 use super::errno;
+use crate::internal::transient::outcome_of;
 use crate::reservation::{
     Answer, Capabilities, Exchange, PersistentState, Refusal, Reply, ResetSupport, Support,
     TypeMask, Uncertainty, Unsent, Verb,
@@ -73,9 +74,6 @@ pub(super) trait Calls: Send {
 
 /// Status code type 3: path related.
 const PATH_STATUS_TYPE: u16 = 0x300;
-/// Statuses of a command that was aborted by a power loss, an abort request or a queue deletion.
-/// The command may have started.
-const ABORT_STATUSES: [u16; 3] = [0x005, 0x007, 0x008];
 /// The opcode of the IDENTIFY admin command, followed by its CNS values.
 const IDENTIFY: u8 = 0x06;
 const CNS_NAMESPACE: u32 = 0;
@@ -166,7 +164,23 @@ impl<C: Calls> Nvme<C> {
         let data = wanted.data_out().unwrap_or_default();
         let command = self.prepare_command(to_passthrough_command(&wanted))?;
         let called = self.calls.io(command, Transfer::Out(&data));
-        self.check_result(called)
+        let result = (self.check_result(called)).map_err(|answer| outcome_of(verb, answer));
+        // The standard requires the abort, but SPDK's target rejects it up to version 25.09.
+        // Without a victim, the invalid field may be the missing key instead.
+        if let Verb::Preempt {
+            abort: true,
+            victim: Some(_),
+            ..
+        } = verb
+        {
+            if result.is_ok() {
+                self.capabilities.preempt_and_abort = Support::Yes;
+            } else if result == Err(Answer::Refused(Refusal::Nvme(NvmeStatus::INVALID_FIELD.0))) {
+                self.capabilities.preempt_and_abort = Support::No;
+                return Err(Answer::Unsupported);
+            }
+        }
+        result
     }
 
     fn read_state(&mut self) -> Result<PersistentState, Answer> {
@@ -237,8 +251,6 @@ impl<C: Calls> Nvme<C> {
             self.capabilities.persistent = Support::No;
             return Ok(self.capabilities);
         }
-        // Mandatory in the Acquire command (7.2).
-        self.capabilities.preempt_and_abort = Support::Yes;
         self.read_state()?;
         Ok(self.capabilities)
     }
@@ -279,7 +291,7 @@ fn status_answer(result: i32, name: &str) -> Option<Answer> {
         Answer::Conflict { holder: None }
     } else if status == NvmeStatus::INVALID_OPCODE {
         Answer::Unsupported
-    } else if status.0 & 0x700 == PATH_STATUS_TYPE || ABORT_STATUSES.contains(&status.0) {
+    } else if status.scsi_failure().is_none() {
         Answer::OutcomeUnknown(Uncertainty::Transport(format!("{name}: {status}")))
     } else {
         Answer::Refused(Refusal::Nvme(status.0))

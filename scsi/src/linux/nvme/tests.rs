@@ -183,11 +183,52 @@ fn nonzero_status_is_an_error() {
     assert_eq!(ended(0x4083), Answer::Conflict { holder: None });
     assert_eq!(ended(0x4001), Answer::Unsupported);
     assert_eq!(ended(0x4002), Answer::Refused(Refusal::Nvme(2)));
-    for status in [0x371, 0x302, 0x007] {
+    for status in [0x371, 0x302, 0x007, 0x021, 0x006, 0x019] {
         assert!(
             matches!(ended(status), Answer::OutcomeUnknown(_)),
             "{status:#x}"
         );
+    }
+}
+
+#[test]
+fn the_status_of_a_read_counts_as_its_scsi_equivalent() {
+    use crate::internal::transient::Transient;
+    use crate::internal::{is_path_failure, is_rejected_request};
+    for (status, transient, is_of_path, is_rejected) in [
+        (0x021, Some(Transient::Busy), false, false),
+        (0x007, Some(Transient::Transition), false, false),
+        (0x303, Some(Transient::Transition), true, false),
+        (0x302, None, true, false),
+        (0x371, None, true, false),
+        (0x4002, None, false, true),
+    ] {
+        let read = Verb::ReadState;
+        let answer = disk([(Ok(status), Vec::new())])
+            .perform(&read, TIMEOUT)
+            .answer;
+        assert_eq!(Transient::of(&read, &answer), transient, "{status:#x}");
+        assert_eq!(is_path_failure(&answer), is_of_path, "{status:#x}");
+        assert_eq!(is_rejected_request(&answer), is_rejected, "{status:#x}");
+    }
+}
+
+#[test]
+fn only_its_answer_tells_whether_a_target_can_abort() {
+    let abort = Verb::Preempt {
+        key: key(1),
+        victim: Some(key(2)),
+        kind: WRITE_EXCLUSIVE,
+        abort: true,
+    };
+    for (status, answer, support) in [
+        (0, Answer::Done(Reply::Good), Support::Yes),
+        (0x4002, Answer::Unsupported, Support::No),
+        (0x4083, Answer::Conflict { holder: None }, Support::Unknown),
+    ] {
+        let mut disk = disk([(Ok(status), Vec::new())]);
+        assert_eq!(disk.perform(&abort, TIMEOUT).answer, answer);
+        assert_eq!(disk.capabilities().preempt_and_abort, support);
     }
 }
 

@@ -7,13 +7,13 @@
 //! | CHECK CONDITION, Unit Attention | `Attention` (a read drains it instead) |
 //! | CHECK CONDITION, 05/20/00 | `Unsupported` |
 //! | CHECK CONDITION, 05/24/00 for an optional service action | `Unsupported` |
-//! | CHECK CONDITION, ABORTED COMMAND for a change | `OutcomeUnknown` |
+//! | a failure after which a change may have been made ([`outcome_of`]) | `OutcomeUnknown` |
 //! | any other CHECK CONDITION; BUSY, TASK SET FULL, … | `Refused` |
 //! | no status, not sent | `NotSent` |
 //! | no status, sent | `OutcomeUnknown` |
 
 use crate::device::{Completion, DeviceError, ResetError};
-use crate::internal::transient::outcome_of;
+use crate::internal::transient::{COMMUNICATION_FAILURE, outcome_of};
 use crate::reservation::{Answer, Refusal, Reply, Uncertainty, Verb};
 use crate::wire::sense::Sense;
 use crate::wire::status::Status;
@@ -22,8 +22,6 @@ use crate::wire::status::Status;
 pub(super) const INVALID_OPCODE: Sense = Sense::new(0x05, 0x20, 0x00);
 /// INVALID FIELD IN CDB.
 pub(super) const INVALID_FIELD_IN_CDB: Sense = Sense::new(0x05, 0x24, 0x00);
-/// LOGICAL UNIT COMMUNICATION FAILURE.
-const COMMUNICATION_FAILURE: Sense = Sense::new(0x02, 0x08, 0x00);
 
 /// Maps a command's result to an `Answer`.
 pub(super) fn answer_of(verb: &Verb, result: Result<Completion, DeviceError>) -> Answer {
@@ -38,7 +36,7 @@ pub(super) fn answer_of(verb: &Verb, result: Result<Completion, DeviceError>) ->
             None => Answer::Refused(Refusal::Status(Status::CHECK_CONDITION.0)),
             Some(sense) => sense_answer(verb, sense),
         },
-        other => Answer::Refused(Refusal::Status(other.0)),
+        other => outcome_of(verb, Answer::Refused(Refusal::Status(other.0))),
     }
 }
 

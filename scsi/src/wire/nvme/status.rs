@@ -1,5 +1,7 @@
 //! Status codes (NVMe Base 2.0, Status Field).
 
+use crate::wire::sense::{Sense, key};
+use crate::wire::status::Status;
 use std::fmt;
 
 /// A command's status: the code in bits 7 to 0, and the code type in bits 10 to 8. Linux returns
@@ -39,6 +41,44 @@ impl NvmeStatus {
     #[must_use]
     pub const fn do_not_retry(self) -> bool {
         self.0 & Self::DO_NOT_RETRY != 0
+    }
+
+    /// Returns the SCSI equivalent of a failure, or `None` if the status does not prove that the
+    /// controller has finished with the command.
+    pub(crate) fn scsi_failure(self) -> Option<(Status, Option<Sense>)> {
+        let sense = match self.code().0 {
+            0x083 => return Some((Status::RESERVATION_CONFLICT, None)),
+            // Command Interrupted, Transient Transport Error.
+            0x021 | 0x022 if !self.do_not_retry() => return Some((Status::BUSY, None)),
+            0x001 => Sense::INVALID_OPCODE,
+            0x002 => Sense::INVALID_FIELD_IN_CDB,
+            0x00b => Sense::LOGICAL_UNIT_NOT_SUPPORTED,
+            0x080 => Sense::LBA_OUT_OF_RANGE,
+            // Aborted on request, or by Preempt and Abort.
+            0x007 | 0x01b => Sense::new(key::ABORTED_COMMAND, 0x00, 0x00),
+            // The namespace or the range is read-only.
+            0x020 | 0x182 => Sense::WRITE_PROTECTED,
+            // Capacity Exceeded: a thin pool is full.
+            0x081 => Sense::new(key::DATA_PROTECT, 0x27, 0x07),
+            // Sanitizing, not ready, or formatting.
+            0x01d | 0x082 | 0x084 => Sense::new(key::NOT_READY, 0x04, 0x00),
+            0x280 => Sense::WRITE_ERROR,
+            0x281 => Sense::UNRECOVERED_READ_ERROR,
+            // The ANA states, as their counterparts in ALUA: unavailable, and transitioning.
+            0x301 | 0x302 => Sense::new(key::NOT_READY, 0x04, 0x0c),
+            0x303 => Sense::new(key::NOT_READY, 0x04, 0x0a),
+            // The queue or the path is gone, or the type of the status is unknown.
+            0x005 | 0x008 | 0x019 | 0x300.. => return None,
+            _ => Sense::INTERNAL_TARGET_FAILURE,
+        };
+        Some((Status::CHECK_CONDITION, Some(sense)))
+    }
+
+    /// Returns whether a reservation command with this status may have taken effect. Apart from
+    /// aborts and errors of a path, SPDK's target returns Internal Error if it cannot store a change
+    /// that it has made, and Command Interrupted after a preemption.
+    pub(crate) const fn may_follow_a_change(self) -> bool {
+        matches!(self.code().0, 0x005..=0x008 | 0x019 | 0x01b | 0x021 | 0x022 | 0x300..)
     }
 
     /// Returns the standard's description of the status. Covers only the codes that shared

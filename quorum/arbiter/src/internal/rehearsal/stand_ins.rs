@@ -7,8 +7,8 @@ use quorum_protocol::arbitration::NodeNumber;
 use quorum_protocol::arbitration::internal::rehearsal::{Cause, Finding, Outcome, Reason, Step};
 use scsi::disk::{Identity, Path};
 use scsi::internal::busy;
-use scsi::internal::transient::Transient;
-use scsi::reservation::{Answer, Exchange, Refusal, Reply, Verb};
+use scsi::internal::transient::{Transient, sense_of};
+use scsi::reservation::{Answer, Exchange, Reply, Verb};
 use scsi::wire::sense::key;
 use std::time::{Duration, Instant};
 
@@ -94,7 +94,7 @@ impl<'a> PathPass<'a> {
                 self.is_held = matches!(reply, Reply::State(state) if state.reservation.is_some());
                 return Outcome::Proven { took };
             }
-            Answer::Refused(Refusal::Sense(sense)) if sense.key == key::NOT_READY => {
+            ref answer if sense_of(answer).is_some_and(|sense| sense.key == key::NOT_READY) => {
                 Cause::NotReady(why)
             }
             Answer::OutcomeUnknown(_) | Answer::NotSent(_) => Cause::Unreachable(why),

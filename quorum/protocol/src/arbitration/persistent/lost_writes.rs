@@ -21,11 +21,11 @@
 use super::super::internal::PathReport;
 use super::verdict::{Verdict, count_registrations, evaluate};
 use super::{
-    Answer, CommandId, Event, Instant, PathId, Persistent, PersistentState, Phase, Refusal, Reply,
+    Answer, CommandId, Event, Instant, PathId, Persistent, PersistentState, Phase, Reply,
     ReservationType, Verb,
 };
+use scsi::internal::is_rejected_request;
 use scsi::reservation::{Key, NexusId, ResetScope};
-use scsi::wire::sense;
 use scsi::wire::transport_id::TransportId;
 use std::collections::BTreeSet;
 
@@ -122,7 +122,7 @@ impl Persistent {
                 self.paths.remove_key_from_others(path, key);
                 fence.awaited = Some(self.dispatch.perform(path, Verb::ReadState));
             }
-            (Verb::Preempt { abort: true, .. }, _) if is_unsupported(answer) => {
+            (Verb::Preempt { abort: true, .. }, _) if is_rejected_request(answer) => {
                 self.abort_refused = true;
                 self.renew_ownership_proof();
             }
@@ -161,10 +161,4 @@ fn shares_a_portal_group(state: &PersistentState, key: Key) -> bool {
         }
         Some(NexusId::Nvme { .. }) | None => !groups.insert(None),
     })
-}
-
-fn is_unsupported(answer: &Answer) -> bool {
-    *answer == Answer::Unsupported
-        || matches!(answer, Answer::Refused(Refusal::Sense(why))
-            if why.key == sense::key::ILLEGAL_REQUEST)
 }

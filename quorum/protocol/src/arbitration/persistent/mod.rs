@@ -90,8 +90,8 @@ use leave::{AfterLeaving, Leaving};
 use paths::Paths;
 use register::Registering;
 use scsi::reservation::{
-    Answer, Capabilities, Key, PersistentState, Refusal, RegisterOptions, Registration, Reply,
-    Reservation, ReservationType, Support, Unsent, Verb,
+    Answer, Capabilities, Key, PersistentState, RegisterOptions, Registration, Reply, Reservation,
+    ReservationType, Support, Unsent, Verb,
 };
 use std::collections::{BTreeSet, VecDeque};
 use verdict::count_ports_with_key;

@@ -26,9 +26,10 @@ use super::super::guards::Guard;
 use super::super::term::Term;
 use super::challenge::Challenge;
 use super::{
-    Answer, Event, Instant, Key, KeyOwner, PathId, Persistent, PersistentState, Phase, Refusal,
-    Refused, Reservation, Support, Unsent, Verb,
+    Answer, Event, Instant, Key, KeyOwner, PathId, Persistent, PersistentState, Phase, Refused,
+    Reservation, Support, Unsent, Verb,
 };
+use scsi::internal::is_rejected_request;
 use scsi::reservation::AttentionKind;
 use std::collections::BTreeSet;
 
@@ -424,8 +425,8 @@ impl Persistent {
                     && attention.kind() == AttentionKind::RegistrationsPreempted;
                 self.read_state();
             }
-            Answer::Refused(Refusal::Sense(sense))
-                if sense.key == 5 && accept_no_aptpl && !self.aptpl_refused =>
+            Answer::Refused(_)
+                if is_rejected_request(answer) && accept_no_aptpl && !self.aptpl_refused =>
             {
                 self.aptpl_refused = true;
                 self.read_state();
@@ -437,6 +438,13 @@ impl Persistent {
                 } else {
                     self.retry_later(answer);
                 }
+            }
+            // The disk is at fault, and not the nexus's key.
+            Answer::OutcomeUnknown(_)
+                if registering.sent.len() >= REGISTER_COMMANDS_MAX
+                    && registering.retake.is_none() =>
+            {
+                self.give_up(&answer.to_string());
             }
             Answer::OutcomeUnknown(_) | Answer::NotSent(Unsent::Busy) => self.retry_later(answer),
         }

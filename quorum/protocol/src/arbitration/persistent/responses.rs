@@ -4,9 +4,9 @@
 use super::super::choice::SENSE_KEY_NOT_READY;
 use super::leave::AfterLeaving;
 use super::{CommandId, Event, Instant, PathId, Persistent, Phase, Refused, failure_text};
+use scsi::internal::transient::sense_of;
 use scsi::reservation::{
-    Answer, Attention, AttentionKind, Capabilities, Exchange, PersistentState, Refusal, Reply,
-    Unsent, Verb,
+    Answer, Attention, AttentionKind, Capabilities, Exchange, PersistentState, Reply, Unsent, Verb,
 };
 
 impl Persistent {
@@ -127,7 +127,7 @@ impl Persistent {
             Answer::NotSent(Unsent::NoPath(_) | Unsent::NotPermitted(_)) => self.paths.fail(path),
             Answer::NotSent(_) | Answer::OutcomeUnknown(_) => self.paths.avoid(path),
             // The port is in standby or not yet available.
-            Answer::Refused(Refusal::Sense(sense)) if sense.key == SENSE_KEY_NOT_READY => {
+            _ if sense_of(answer).is_some_and(|sense| sense.key == SENSE_KEY_NOT_READY) => {
                 self.paths.avoid(path);
             }
             Answer::Done(_)
