@@ -162,9 +162,11 @@ pub(super) fn lock_names_of_scsi(disk: &ScsiDisk) -> Vec<String> {
 }
 
 /// Returns the names of the arbiter locks for an NVMe namespace. A host has one registration across
-/// all its controllers.
+/// all its controllers. Under native multipath the name has no host ID, because it must not change
+/// when controllers come and go.
 pub(super) fn lock_names_of_nvme(block: &str, roots: &Roots) -> Vec<String> {
-    let host = nexus_of_nvme(block, roots);
+    let has_one_controller = roots.block(block).join("device/hostid").exists();
+    let host = nexus_of_nvme(block, roots).filter(|_| has_one_controller);
     vec![host.map_or_else(|| "nvme host".to_owned(), |host| host.to_string())]
 }
 
@@ -252,10 +254,10 @@ fn parse_hex_array<const N: usize>(text: &str) -> Option<[u8; N]> {
     }
 }
 
-/// Returns this host's ID as an NVMe registrant, if the controller's host identifier is known. It
-/// is known with NVMe over Fabrics.
+/// Returns this host's ID as an NVMe registrant, if all controllers have the same known host
+/// identifier. It is known with NVMe over Fabrics.
 pub(super) fn nexus_of_nvme(block: &str, roots: &Roots) -> Option<NexusId> {
-    let host = sysfs::read_text(&roots.block(block).join("device/hostid"))?;
+    let host = super::nvme::host_id_of(&roots.block(block))?;
     parse_hex_array(&host).map(|host| NexusId::Nvme { host: HostId(host) })
 }
 

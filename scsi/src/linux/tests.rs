@@ -380,6 +380,28 @@ fn nvme_namespace_resolves_and_controller_is_rejected() {
     assert_eq!(error.next_step(), "use the disk instead: /dev/nvme0n1");
 }
 
+#[test]
+fn a_host_knows_its_id_under_native_multipath() {
+    let tree = Tree::new("nvme-native");
+    let namespace = tree.block("nvme-subsys0", "nvme0n1", "259:0");
+    fs::write(namespace.join("nsid"), "1\n").unwrap();
+    symlink(namespace.parent().unwrap(), namespace.join("device")).unwrap();
+    let connect = |number: u8, host: u8| {
+        let controller = format!("sys/devices/nvme-subsys0/nvme{number}");
+        tree.file(&format!("{controller}/transport"), "tcp\n");
+        tree.file(&format!("{controller}/hostid"), format!("{host:032x}\n"));
+        tree.file(&format!("{controller}/nvme0c{number}n1/nsid"), "1\n");
+        let nexus = identity::nexus_of_nvme("nvme0n1", &tree.roots());
+        nexus.map(|nexus| nexus.to_string())
+    };
+    for number in [0, 1] {
+        assert_eq!(connect(number, 7), Some(format!("host:{:032x}", 7)));
+    }
+    let locks = identity::lock_names_of_nvme("nvme0n1", &tree.roots());
+    assert_eq!(locks, ["nvme host"]);
+    assert_eq!(connect(2, 8), None);
+}
+
 // Nexuses.
 
 #[test]

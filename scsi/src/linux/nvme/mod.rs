@@ -37,6 +37,7 @@ mod write_record;
 
 pub(super) use calls::NamespaceNode;
 pub(super) use namespace::{Namespace, User};
+pub(super) use topology::host_id_of;
 
 use super::abi::NvmePassthruCmd;
 use super::errno;

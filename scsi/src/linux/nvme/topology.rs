@@ -100,6 +100,13 @@ impl Topology {
     }
 }
 
+/// Returns the host ID that all controllers of the block node in this directory share.
+pub(in crate::linux) fn host_id_of(node: &Path) -> Option<String> {
+    let mut ids = controllers_of(node).into_iter().map(|one| one.host_id);
+    let first = ids.next()?;
+    first.filter(|first| ids.all(|id| id.as_ref() == Some(first)))
+}
+
 fn controllers_of(node: &Path) -> Vec<Controller> {
     let device = node.join("device");
     if device.join("transport").exists() {
