@@ -106,6 +106,7 @@ impl Drop for Target {
         drop(self.stop.take());
         self.thread.take().unwrap().join().unwrap();
         std::fs::remove_file(&self.file).unwrap();
+        std::fs::remove_file(self.file.with_extension("serial")).unwrap();
     }
 }
 

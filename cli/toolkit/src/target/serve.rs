@@ -10,7 +10,9 @@ use scsi::device::schedule::Schedule;
 use scsi::internal::hash::fnv1a64;
 use scsi::iscsi::keyring::Keyring;
 use scsi::iscsi::name::check_name;
-use scsi::iscsi::target::{Backend, FileStore, Quirk, ServeError, Server, Settings, StoreError};
+use scsi::iscsi::target::{
+    Backend, FileStore, Quirk, ServeError, Server, Settings, StoreError, is_valid_serial,
+};
 use scsi::logical_unit::{Behaviour, Config};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -39,6 +41,8 @@ line, they also reject a target that does not know that secret.
 
 Registrations made with APTPL are stored in FILE.aptpl and always persist. The
 others are lost when the target stops, as on a disk that loses power.
+A new file gets a random serial number, and so a WWID, which FILE.serial keeps.
+Without that file, the number is derived from the path.
 
 Examples:
   qctl target serve --file /var/tmp/quorum.img --size 64MiB
@@ -66,7 +70,7 @@ pub(crate) struct Args {
     /// The seed for the random choices of `hostile`
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     seed: u64,
-    /// The unit's serial number; by default derived from the file's path
+    /// The unit's serial number; by default the one in FILE.serial
     #[arg(long, value_name = "TEXT", value_parser = parse_serial)]
     serial: Option<String>,
     /// Use real-time priority if permitted, because host load would not slow down a real disk
@@ -123,8 +127,7 @@ fn parse_behaviour_spec(text: &str) -> Result<BehaviourSpec, String> {
 }
 
 fn parse_serial(text: &str) -> Result<String, String> {
-    let fits = (1..=scsi::logical_unit::SERIAL_MAX).contains(&text.len());
-    if fits && text.bytes().all(|byte| byte.is_ascii_graphic()) {
+    if is_valid_serial(text) {
         Ok(text.to_owned())
     } else {
         Err(format!(
@@ -134,7 +137,7 @@ fn parse_serial(text: &str) -> Result<String, String> {
     }
 }
 
-/// Derives a serial number from the path, so that a host sees two files as different disks.
+/// Derives a serial number from the path, for a file that has none stored.
 fn serial_of(path: &Path) -> String {
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let hash = fnv1a64(path.as_os_str().as_encoded_bytes());
@@ -183,12 +186,14 @@ impl Args {
     fn backend(&self, schedule: Schedule) -> Result<Backend<FileStore>, Failure> {
         let store =
             FileStore::open(&self.file, self.size).map_err(|error| store_failure(&error))?;
+        let stored = store.serial().map_err(|error| store_failure(&error))?;
+        let serial = self.serial.clone().or(stored);
         let config = Config {
             behaviour: self.behaviour.unit,
             seed: self.seed,
             blocks: store.blocks().map_err(|error| store_failure(&error))?,
             target_ports: 1,
-            serial: self.serial.clone().unwrap_or_else(|| serial_of(&self.file)),
+            serial: serial.unwrap_or_else(|| serial_of(&self.file)),
         };
         let unit = store.unit(config).map_err(|error| store_failure(&error))?;
         Ok(Backend::new(unit, store, schedule))

@@ -46,7 +46,7 @@ pub use backend::{Backend, Store};
 pub use portal::{CONNECTIONS_MAX, ConnectionId, SESSIONS_MAX, Settings, Target};
 pub use quirks::Quirk;
 pub use server::{ServeError, Server};
-pub use store::{FileStore, StoreError};
+pub use store::{FileStore, StoreError, is_valid_serial};
 
 /// The one logical unit.
 const LUN: u16 = 0;

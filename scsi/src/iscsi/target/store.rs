@@ -1,4 +1,5 @@
-//! File storage: blocks in `FILE`, and the state that survives a power loss in `FILE.aptpl`.
+//! File storage: blocks in `FILE`, the serial number in `FILE.serial`, and the state that survives
+//! a power loss in `FILE.aptpl`.
 //!
 //! To survive a crash, saving the state takes three steps. The store writes and syncs
 //! `FILE.aptpl.new`, renames it over the old state file, and syncs the directory. A crash before
@@ -7,10 +8,11 @@
 
 use super::backend::Store;
 use crate::internal::files::{Readers, create_for, open_disk};
+use crate::iscsi::os;
 use crate::logical_unit::{
-    BLOCK_BYTES, Config, IMAGE_BYTES_MAX, ImageError, LogicalUnit, Media, MediaError,
+    BLOCK_BYTES, Config, IMAGE_BYTES_MAX, ImageError, LogicalUnit, Media, MediaError, SERIAL_MAX,
 };
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs::{File, TryLockError};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::FileExt as _;
@@ -73,11 +75,12 @@ pub enum StoreError {
 pub struct FileStore {
     file: File,
     state: PathBuf,
+    serial: PathBuf,
 }
 
 impl FileStore {
     /// Opens and exclusively locks the file. If `size` is given, a missing file is created as a
-    /// sparse file.
+    /// sparse file, with a random serial number.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -94,12 +97,14 @@ impl FileStore {
             Err(TryLockError::Error(why)) => return Err(io(why)),
         }
         let is = file.metadata().map_err(io)?.len();
+        let [state, serial] = ["aptpl", "serial"].map(|suffix| with_suffix(path, suffix));
         match (is, size) {
             (0, Some(asked)) if is_valid_size(asked) => {
                 // Sync the new file. Otherwise a power cut could lose the file, together with
                 // everything written to it later.
                 let made = file.set_len(asked).and_then(|()| file.sync_all());
-                made.and_then(|()| sync_parent_dir(path)).map_err(io)?;
+                made.and_then(|()| begin_unit(&state, &serial))
+                    .map_err(io)?;
             }
             (is, Some(asked)) if is != 0 && is != asked => {
                 return Err(StoreError::Size {
@@ -115,12 +120,30 @@ impl FileStore {
                 });
             }
         }
-        let mut state = OsString::from(path);
-        state.push(".aptpl");
         Ok(Self {
             file,
-            state: state.into(),
+            state,
+            serial,
         })
+    }
+
+    /// Returns the stored serial number. A file that was created otherwise than by [`Self::open`],
+    /// or before version 0.2, has none.
+    ///
+    /// # Errors
+    /// [`StoreError::Io`] if the number cannot be read or is invalid.
+    pub fn serial(&self) -> Result<Option<String>, StoreError> {
+        let text = match std::fs::read_to_string(&self.serial) {
+            Ok(text) => text,
+            Err(why) if why.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(why) => return Err(io_error(&self.serial, why)),
+        };
+        let serial = text.trim();
+        if !is_valid_serial(serial) {
+            let why = io::Error::other("not a serial number; restore the file");
+            return Err(io_error(&self.serial, why));
+        }
+        Ok(Some(serial.to_owned()))
     }
 
     /// Returns the number of blocks.
@@ -162,16 +185,38 @@ impl FileStore {
             })
         }
     }
+}
 
-    fn replace_state(&self, image: &[u8]) -> io::Result<()> {
-        let mut new = self.state.clone().into_os_string();
-        new.push(".new");
-        let mut file = create_for(Readers::Everyone, Path::new(&new))?;
-        file.write_all(image)?;
-        file.sync_all()?;
-        std::fs::rename(&new, &self.state)?;
-        sync_parent_dir(&self.state)
+/// Returns whether a unit can have this serial number.
+#[must_use]
+pub fn is_valid_serial(text: &str) -> bool {
+    (1..=SERIAL_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+/// Gives a new file its own identity, in place of what a deleted file has left behind.
+fn begin_unit(state: &Path, serial: &Path) -> io::Result<()> {
+    match std::fs::remove_file(state) {
+        Err(why) if why.kind() != ErrorKind::NotFound => return Err(why),
+        Ok(()) | Err(_) => {}
     }
+    let number = u64::from_le_bytes(os::random()?);
+    replace(serial, format!("Q{number:016X}\n").as_bytes())
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = OsString::from(path);
+    name.extend([".".as_ref(), OsStr::new(suffix)]);
+    name.into()
+}
+
+/// Replaces a file atomically and durably.
+fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let new = with_suffix(path, "new");
+    let mut file = create_for(Readers::Everyone, &new)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    std::fs::rename(&new, path)?;
+    sync_parent_dir(path)
 }
 
 /// Makes the file's directory entry durable.
@@ -196,7 +241,7 @@ fn io_error(path: &Path, why: io::Error) -> StoreError {
 
 impl Store for FileStore {
     fn keep(&mut self, image: &[u8]) -> Result<(), MediaError> {
-        self.replace_state(image).map_err(|_| MediaError)
+        replace(&self.state, image).map_err(|_| MediaError)
     }
 }
 
@@ -229,6 +274,32 @@ mod tests {
         place
     }
 
+    fn remove(path: &Path) {
+        std::fs::remove_file(path).unwrap();
+        for suffix in ["aptpl", "serial"] {
+            drop(std::fs::remove_file(with_suffix(path, suffix)));
+        }
+    }
+
+    #[test]
+    fn a_file_keeps_its_serial_number_and_its_successor_gets_another() {
+        let path = temp_path("serial");
+        let serial = || FileStore::open(&path, Some(4096)).unwrap().serial();
+        let first = serial().unwrap().unwrap();
+        assert_eq!(serial().unwrap().unwrap(), first);
+
+        std::fs::write(with_suffix(&path, "aptpl"), "of the old disk").unwrap();
+        std::fs::remove_file(&path).unwrap();
+        assert_ne!(serial().unwrap().unwrap(), first);
+        assert!(!with_suffix(&path, "aptpl").exists());
+
+        std::fs::write(with_suffix(&path, "serial"), "").unwrap();
+        assert!(serial().is_err());
+        std::fs::remove_file(with_suffix(&path, "serial")).unwrap();
+        assert_eq!(serial().unwrap(), None);
+        remove(&path);
+    }
+
     #[test]
     fn a_file_is_made_with_its_size_and_served_by_one_process() {
         let path = temp_path("made");
@@ -252,7 +323,7 @@ mod tests {
             Err(StoreError::Size { is: 4096, .. })
         ));
         assert_eq!(FileStore::open(&path, None).unwrap().blocks().unwrap(), 8);
-        std::fs::remove_file(path).unwrap();
+        remove(&path);
     }
 
     #[test]
@@ -264,7 +335,7 @@ mod tests {
         store.read(7, &mut block).unwrap();
         assert_eq!(block, [7; 512]);
         assert_eq!(store.read(8, &mut block), Err(MediaError));
-        std::fs::remove_file(path).unwrap();
+        remove(&path);
     }
 
     #[test]
@@ -290,7 +361,6 @@ mod tests {
         let image = unit.to_image();
         store.keep(&image[..image.len() / 2]).unwrap();
         assert!(matches!(store.unit(config), Err(StoreError::State { .. })));
-        std::fs::remove_file(&store.state).unwrap();
-        std::fs::remove_file(path).unwrap();
+        remove(&path);
     }
 }

@@ -151,7 +151,9 @@ impl Drop for HostTarget {
         let _gone = self.process.kill();
         let _ended = self.process.wait();
         let _best_effort = std::fs::remove_file(&self.file);
-        let _may_not_exist = std::fs::remove_file(self.file.with_extension("aptpl"));
+        for extension in ["aptpl", "serial"] {
+            let _may_not_exist = std::fs::remove_file(self.file.with_extension(extension));
+        }
         let _may_not_exist = std::fs::remove_dir_all(self.host_files_dir());
     }
 }
