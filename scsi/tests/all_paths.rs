@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a failed helper fails the test")]
 
 use scsi::disk::{Options, Path};
-use scsi::internal::admission::{Defect, PathFindings, test_paths};
+use scsi::internal::admission::{Defect, PathFindings, rejects_abort, test_paths};
 use scsi::internal::fence::{FenceError, Fenced, Fencing};
 use scsi::internal::{read_capabilities, read_state};
 use scsi::reservation::{
@@ -219,4 +219,30 @@ fn admission_finds_aptpl_that_is_declared_but_refused() {
         perform()
     });
     assert_eq!(unit.admit(&mut [path]).defects, [Defect::NoAptpl]);
+}
+
+#[test]
+fn admission_finds_a_missing_abort_that_is_not_declared() {
+    fn refusing_abort(verb: &Verb, perform: &mut dyn FnMut() -> Answer, how: Refusal) -> Answer {
+        if matches!(verb, Verb::Preempt { abort: true, .. }) {
+            return Answer::Refused(how);
+        }
+        perform()
+    }
+    let as_scsi: Fault =
+        |verb, perform| refusing_abort(verb, perform, Refusal::Sense(Sense::INVALID_FIELD_IN_LIST));
+    let as_nvme: Fault = |verb, perform| refusing_abort(verb, perform, Refusal::Nvme(0x002));
+    for (behaviour, fault, expected) in [
+        ("standard", SOUND, false),
+        ("lio", SOUND, false),
+        ("tgt", SOUND, true),
+        ("standard", as_scsi, true),
+        ("standard", as_nvme, true),
+    ] {
+        let unit = Unit::new("no-abort", behaviour);
+        let paths = &mut [unit.path("x", DEAD), unit.path("y", fault)];
+        let can = read_capabilities(paths, TIMEOUT).unwrap();
+        assert_eq!(rejects_abort(paths, &can, FENCING.key, TIMEOUT), expected);
+        assert_eq!(unit.keys(), []);
+    }
 }

@@ -98,6 +98,7 @@ pub(super) fn approve(
     let requirements = Requirements {
         mode: MODE,
         accept_no_aptpl: args.accept_no_aptpl,
+        accept_no_barrier: false,
         holds_log: true,
     };
     requirements.admit(open(disk.name(), context)?.disk, Depth::RegisterKey)?;

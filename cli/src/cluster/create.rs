@@ -65,6 +65,9 @@ pub(crate) struct Args {
     /// Accept a new quorum disk that forgets its reservation in a power loss
     #[arg(long, requires = "disks")]
     accept_no_aptpl: bool,
+    /// Accept a new quorum disk that cannot abort a lost node's writes, which may damage the log
+    #[arg(long, requires = "disks")]
+    accept_no_barrier: bool,
     /// With --yes, also overwrite a disk of other cluster software, such as SBD or sanlock
     #[arg(long, requires = "disks")]
     accept_shared_content: bool,
@@ -227,6 +230,7 @@ impl Args {
         let needs = Requirements {
             mode: self.mode,
             accept_no_aptpl: self.accept_no_aptpl,
+            accept_no_barrier: self.accept_no_barrier,
             holds_log: true,
         };
         let mut approved = true;

@@ -274,6 +274,7 @@ pub(super) fn create_empty_logs(
     let needs = Requirements {
         mode,
         accept_no_aptpl: terms.accept_no_aptpl,
+        accept_no_barrier: terms.accept_no_barrier,
         holds_log: true,
     };
     let mut admitted = Vec::new();

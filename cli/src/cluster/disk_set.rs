@@ -88,6 +88,9 @@ pub(crate) struct Terms {
     /// Accept a new quorum disk that forgets its reservation in a power loss
     #[arg(long)]
     pub(crate) accept_no_aptpl: bool,
+    /// Accept a new quorum disk that cannot abort a lost node's writes, which may damage the log
+    #[arg(long)]
+    pub(crate) accept_no_barrier: bool,
     /// With --yes, also overwrite a disk of other cluster software, such as SBD or sanlock
     #[arg(long)]
     pub(crate) accept_shared_content: bool,

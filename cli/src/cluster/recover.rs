@@ -59,6 +59,9 @@ pub(super) struct Args {
     /// Accept a new quorum disk that forgets its reservation in a power loss
     #[arg(long, requires = "disk")]
     accept_no_aptpl: bool,
+    /// Accept a new quorum disk that cannot abort a lost node's writes, which may damage the log
+    #[arg(long, requires = "disk")]
+    accept_no_barrier: bool,
     /// With --yes, also overwrite a disk of other cluster software, such as SBD or sanlock
     #[arg(long, conflicts_with = "no_disk")]
     accept_shared_content: bool,
@@ -178,6 +181,7 @@ impl Args {
                 Mode::Persistent
             },
             accept_no_aptpl: self.accept_no_aptpl,
+            accept_no_barrier: self.accept_no_barrier || is_own,
             holds_log: true,
         };
         let Some(admitted) = approve_new_disk(

@@ -115,9 +115,12 @@ rows! {
     );
     no_reset: Row::works("no-reset");
     no_abort: Row::works("no-abort");
-    no_barrier: Row::new("no-barrier", Check::Unfit, Cluster::LetsOldWriteIn).because(
-        "the disk does not declare what it lacks, and `cluster create` neither preempts nor resets",
-    );
+    no_barrier: Row::new("no-barrier", Check::Unfit, Cluster::Refused);
+    no_barrier_with_consent: Row {
+        option: Some("--accept-no-barrier"),
+        ..Row::new("no-barrier", Check::Unfit, Cluster::LetsOldWriteIn)
+    }
+    .because("the operator has accepted that an old write can land");
     host_multipath: Row::works("host-multipath");
     no_wwid: Row::works("no-wwid");
     slow_changes: Row::works("slow-changes");
@@ -270,7 +273,8 @@ impl<'a> Scene<'a> {
 }
 
 /// Sends a write through the nexus of node a's arbiter, and keeps the session until the target must
-/// have executed the write, unless it was aborted. The row `no_barrier` shows that it can land.
+/// have executed the write, unless it was aborted. The row `no_barrier_with_consent` shows that it
+/// can land.
 fn write_as_dead_owner(disk: &str, chap_file: Option<&Path>) {
     let options = Options {
         purpose: Purpose::Arbitrate,

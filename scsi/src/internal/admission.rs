@@ -3,7 +3,7 @@
 //!
 //! [`declared_defects`] and [`find_blind_path`] change nothing. [`test_paths`] registers a key on
 //! each path in turn and looks for it on all the others. That exposes gateways that show one WWID
-//! but keep separate reservations.
+//! but keep separate reservations. [`rejects_abort`] tries a command that disks rarely declare.
 //!
 //! Invariants:
 //! * no block is written, nothing is reserved, and no other key is touched;
@@ -139,21 +139,42 @@ pub fn test_paths(
     key: Key,
     timeout: Duration,
 ) -> PathFindings {
-    let mut test = PathTest {
-        key,
-        timeout,
-        had_aptpl: can.aptpl_active == Support::Yes,
-        has_aptpl: can.aptpl_capable != Support::No,
-        untested: Vec::new(),
-    };
-    // Read first, so that no REGISTER is queued on a dead path, where it could take effect later.
-    find_blind_path(paths, |_| true, &mut test.untested, timeout);
+    let mut test = PathTest::new(paths, can, key, timeout);
     let failed = (0..paths.len()).find_map(|index| test.run(paths, index).err());
     let no_aptpl = (!test.has_aptpl).then_some(Defect::NoAptpl);
     PathFindings {
         defects: failed.into_iter().chain(no_aptpl).collect(),
         untested: test.untested,
     }
+}
+
+/// Returns whether the disk rejects PREEMPT AND ABORT from a nexus that has registered the unused
+/// `key` for this test. Every error of a working path counts, because `IOC_PR` hides the sense data.
+/// A path that cannot register proves nothing.
+///
+/// The victim is a key that no nexus has, so a disk with the command reports a conflict and ends
+/// nothing. The test key itself would be a worse victim: the disk would abort this host's commands,
+/// and LIO drops its reference to a registration that preempts itself twice.
+pub fn rejects_abort(paths: &mut [Path], can: &Capabilities, key: Key, timeout: Duration) -> bool {
+    if can.preempt_and_abort == Support::No {
+        return true;
+    }
+    let Ok(state) = read_state(paths, timeout) else {
+        return false;
+    };
+    let mut others = (1..).filter_map(|step| Key::new(key.get().wrapping_add(step)));
+    let verb = Verb::Preempt {
+        key,
+        victim: others.find(|other| !state.has_key(*other)),
+        kind: arbitration_type(can, paths.len()),
+        abort: true,
+    };
+    let mut test = PathTest::new(paths, can, key, timeout);
+    let mut answers = paths
+        .iter_mut()
+        .filter_map(|path| test.send_as_registrant(path, &verb));
+    let answer = answers.find(|answer| !is_path_failure(answer));
+    answer.is_some_and(|answer| !matches!(answer, Answer::Done(_) | Answer::Conflict { .. }))
 }
 
 struct PathTest {
@@ -167,9 +188,37 @@ struct PathTest {
 }
 
 impl PathTest {
+    fn new(paths: &mut [Path], can: &Capabilities, key: Key, timeout: Duration) -> Self {
+        let mut untested = Vec::new();
+        // Read first, so that no REGISTER is queued on a dead path, where it could take effect later.
+        find_blind_path(paths, |_| true, &mut untested, timeout);
+        Self {
+            key,
+            timeout,
+            had_aptpl: can.aptpl_active == Support::Yes,
+            has_aptpl: can.aptpl_capable != Support::No,
+            untested,
+        }
+    }
+
+    fn skips(&self, path: &Path) -> bool {
+        self.untested.iter().any(|one| one.name == path.name)
+    }
+
+    /// Sends `verb` while the path has the test key. Returns `None` if it cannot have that.
+    fn send_as_registrant(&mut self, path: &mut Path, verb: &Verb) -> Option<Answer> {
+        if self.skips(path) {
+            return None;
+        }
+        let is_registered = matches!(self.register(path), Answer::Done(_));
+        let answer = is_registered.then(|| send(slice::from_mut(path), 0, verb, self.timeout));
+        let _conflicts_without_the_key = self.unregister(path);
+        answer
+    }
+
     fn run(&mut self, paths: &mut [Path], index: usize) -> Result<(), Defect> {
         let path = &mut paths[index];
-        if self.untested.iter().any(|one| one.name == path.name) {
+        if self.skips(path) {
             return Ok(());
         }
         let answer = self.register(path);
@@ -251,8 +300,8 @@ impl PathTest {
         if !is_path_failure(&answer) && !matches!(answer, Answer::Conflict { .. }) {
             return Err(key_mishandled(path, action, &answer));
         }
-        let name = path.name.clone();
-        if self.untested.iter().all(|one| one.name != name) {
+        if !self.skips(path) {
+            let name = path.name.clone();
             self.untested.push(UntestedPath { name, answer });
         }
         Ok(())

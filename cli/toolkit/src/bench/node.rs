@@ -45,6 +45,7 @@ impl ContenderOptions {
         Requirements {
             mode: self.mode(),
             accept_no_aptpl: self.accept_no_aptpl,
+            accept_no_barrier: false,
             holds_log: self.log.as_deref() == Some("disk"),
         }
     }

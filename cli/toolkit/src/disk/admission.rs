@@ -5,7 +5,7 @@ use crate::common::exit::{Exit, Failure};
 use crate::common::output;
 use crate::common::words::quoted;
 pub use quorum_arbiter::internal::admission::Depth;
-use quorum_arbiter::internal::admission::{Refusal, TIMEOUT, admit};
+use quorum_arbiter::internal::admission::{Accepted, Refusal, TIMEOUT, admit};
 use quorum_arbiter::lun::Lun;
 use quorum_protocol::arbitration::Mode;
 use scsi::disk::Disk;
@@ -18,6 +18,7 @@ use std::io;
 pub struct Requirements {
     pub mode: Mode,
     pub accept_no_aptpl: bool,
+    pub accept_no_barrier: bool,
     pub holds_log: bool,
 }
 
@@ -46,7 +47,11 @@ impl Requirements {
 
     /// Returns whether the disk lacks APTPL.
     fn test_reservations(self, disk: &mut Disk, depth: Depth) -> Result<bool, Failure> {
-        let passed = admit(disk, self.accept_no_aptpl, depth).map_err(|why| match why {
+        let accepted = Accepted {
+            no_aptpl: self.accept_no_aptpl,
+            no_barrier: self.accept_no_barrier,
+        };
+        let passed = admit(disk, accepted, depth).map_err(|why| match why {
             Refusal::Defect(defect) => refusal(&disk.name, &defect),
             Refusal::Unreadable(verb, answer) => read_error(&disk.name, &verb, &answer),
         })?;
@@ -69,7 +74,12 @@ fn refusal(disk: &str, defect: &Defect) -> Failure {
             "choose another disk, or use a witness (qctl witness --help); --mode scsi2 is safe only \
              if this disk passes the SPC-2 tests of `qctl disk check --destructive`",
         ),
-        Defect::MissingType(_) | Defect::NoBarrier => (Exit::Unsupported, "choose another disk"),
+        Defect::MissingType(_) => (Exit::Unsupported, "choose another disk"),
+        Defect::NoBarrier => (
+            Exit::Unsupported,
+            "choose another disk. A cluster takes this one with --accept-no-barrier, but a lost \
+             node's queued write can then damage the log, or no node can take over at all",
+        ),
         Defect::NoAptpl => (
             Exit::Unsupported,
             "enable APTPL on the target, or pass --accept-no-aptpl; a power loss of the target \

@@ -2,7 +2,10 @@
 
 use crate::host::now;
 use scsi::disk::Disk;
-use scsi::internal::admission::{Defect, arbitration_type, declared_defects, test_paths};
+use scsi::internal::admission::{
+    Defect, arbitration_type, declared_defects, rejects_abort, test_paths,
+};
+use scsi::internal::fence::reset_unit;
 use scsi::internal::{read_capabilities, read_state, unopened_paths};
 use scsi::reservation::{Answer, Key, PersistentState, Verb};
 use std::time::Duration;
@@ -18,8 +21,18 @@ pub const TEMPORARY_KEY_PREFIX: u32 = 0x5143_4845;
 pub enum Depth {
     /// Only reads what the disk reports, as for a dry run.
     ReadOnly,
-    /// Also registers a temporary key on every path.
+    /// Also registers a temporary key on every path. Unless the lack of a barrier is accepted, it
+    /// tries PREEMPT AND ABORT, and resets a disk that rejects that.
     RegisterKey,
+}
+
+/// The defects that the operator has accepted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Accepted {
+    /// [`Defect::NoAptpl`].
+    pub no_aptpl: bool,
+    /// [`Defect::NoBarrier`].
+    pub no_barrier: bool,
 }
 
 /// The findings about a disk that has passed.
@@ -46,9 +59,12 @@ pub enum Refusal {
 ///
 /// # Errors
 /// Returns the first defect that is not accepted.
-pub fn admit(disk: &mut Disk, accept_no_aptpl: bool, depth: Depth) -> Result<Passed, Refusal> {
+pub fn admit(disk: &mut Disk, accepted: Accepted, depth: Depth) -> Result<Passed, Refusal> {
     let refuse = |defects: &[Defect]| {
-        let is_accepted = |defect: &Defect| *defect == Defect::NoAptpl && accept_no_aptpl;
+        let is_accepted = |defect: &Defect| {
+            *defect == Defect::NoAptpl && accepted.no_aptpl
+                || *defect == Defect::NoBarrier && accepted.no_barrier
+        };
         let refused = defects.iter().find(|defect| !is_accepted(defect));
         refused.map_or(Ok(()), |defect| Err(Refusal::Defect(defect.clone())))
     };
@@ -64,6 +80,12 @@ pub fn admit(disk: &mut Disk, accept_no_aptpl: bool, depth: Depth) -> Result<Pas
         let found = test_paths(paths, &can, key, TIMEOUT);
         defects.extend(found.defects);
         refuse(&defects)?;
+        if !accepted.no_barrier
+            && rejects_abort(paths, &can, key, TIMEOUT)
+            && reset_unit(paths, TIMEOUT).is_err()
+        {
+            return Err(Refusal::Defect(Defect::NoBarrier));
+        }
         warnings.extend(found.untested.iter().map(ToString::to_string));
         warnings.extend(unopened_paths(disk).cloned());
     }

@@ -6,7 +6,7 @@ use crate::membership::founding::internal::found_without_aptpl;
 use crate::membership::founding::{self, Founding, LocalNode, Overwrite};
 use quorum_api::admin::AdminClient;
 use quorum_arbiter::host::node_files::Places;
-use quorum_arbiter::internal::admission::{Depth, Refusal, admit};
+use quorum_arbiter::internal::admission::{Accepted, Depth, Refusal, admit};
 use quorum_core::arbitration::Mode;
 use quorum_core::times::Profile;
 use quorum_net::invite::Token;
@@ -23,7 +23,7 @@ pub struct Builder {
     types: Vec<String>,
     directory: Option<PathBuf>,
     profile: Profile,
-    accept_no_aptpl: bool,
+    accepted: Accepted,
 }
 
 impl Builder {
@@ -32,7 +32,10 @@ impl Builder {
             types,
             directory: None,
             profile: Profile::Default,
-            accept_no_aptpl: false,
+            accepted: Accepted {
+                no_aptpl: false,
+                no_barrier: false,
+            },
         }
     }
 
@@ -52,7 +55,14 @@ impl Builder {
 
     /// Lets [`Self::found`] accept a disk that forgets its reservation in a power loss.
     pub const fn accept_no_aptpl(mut self, accept: bool) -> Self {
-        self.accept_no_aptpl = accept;
+        self.accepted.no_aptpl = accept;
+        self
+    }
+
+    /// Lets [`Self::found`] accept a disk with neither PREEMPT AND ABORT nor a LUN reset. A lost
+    /// node's queued write can then damage the log, or no node can take over at all.
+    pub const fn accept_no_barrier(mut self, accept: bool) -> Self {
+        self.accepted.no_barrier = accept;
         self
     }
 
@@ -70,7 +80,7 @@ impl Builder {
         // The admission test registers a key, which must not happen on a disk in use.
         founding::ensure_blank(open_disk(disk, node)?).map_err(unusable)?;
         let mut disk = open_disk(disk, node)?;
-        let passed = admit(&mut disk, self.accept_no_aptpl, Depth::RegisterKey);
+        let passed = admit(&mut disk, self.accepted, Depth::RegisterKey);
         let passed = passed.map_err(|why| admission_error(&disk, &why))?;
         for warning in &passed.warnings {
             emit!(warn, "untested-path", warning);
@@ -173,6 +183,8 @@ fn open_disk(name: &str, node: &LocalNode) -> Result<Disk, Error> {
 fn admission_error(disk: &Disk, why: &Refusal) -> Error {
     let next = if matches!(why, Refusal::Defect(Defect::NoAptpl)) {
         "enable APTPL on the target, or call `accept_no_aptpl`"
+    } else if matches!(why, Refusal::Defect(Defect::NoBarrier)) {
+        "choose another disk, or call `accept_no_barrier`"
     } else {
         "choose another disk"
     };

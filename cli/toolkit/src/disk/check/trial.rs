@@ -18,7 +18,7 @@ use crate::disk::temporary_key;
 use quorum_arbiter::internal::change_time;
 use quorum_protocol::arbitration::internal::choice::{self, Nexuses, TakeMethod};
 use scsi::disk::internal::NewPaths;
-use scsi::internal::admission::{Defect, PathFindings, find_blind_path, test_paths};
+use scsi::internal::admission::{Defect, PathFindings, find_blind_path, rejects_abort, test_paths};
 use scsi::reservation::{
     AttentionKind, Capabilities, Key, PersistentState, Registration, ReservationType, Support, Verb,
 };
@@ -502,7 +502,8 @@ impl<'a> Trial<'a> {
     fn test_reset(&mut self, key: Key, kind: ReservationType) -> Result<(), Halt> {
         const NAME: &str = "reset-keeps";
         let status = self.send_command(Side::First, Command::LunReset);
-        if matches!(status, Status::Unsupported(_)) {
+        let may_abort = self.capabilities.preempt_and_abort != Support::No;
+        if matches!(status, Status::Unsupported(_)) && may_abort {
             return Ok(());
         }
         // A reset that has failed may still have taken effect.
@@ -608,6 +609,11 @@ impl<'a> Trial<'a> {
         let timeout = session.timeout();
         let found = test_paths(&mut session.disk.paths, &self.capabilities, key, timeout);
         self.points.extend(admission::paths_point(session, &found));
+        // With a second nexus, a real takeover shows this.
+        let (paths, can) = (&mut session.disk.paths, &mut self.capabilities);
+        if self.abort && self.second.is_none() && rejects_abort(paths, can, key, timeout) {
+            can.preempt_and_abort = Support::No;
+        }
         Ok(found)
     }
 
