@@ -8,7 +8,7 @@ from guests import PORTALS, Host
 from lab import Failed, expect, say, until
 from luns import DataLuns
 from san import San
-from transports import Iscsi
+from transports import Iscsi, Transport
 
 PATIENCE_S = 300
 AT = "/srv/db"
@@ -35,9 +35,12 @@ done
 
 
 class Contenders(San):
-    def __init__(self, kernel: Kernel, packages: Path, program: Path) -> None:
-        transport = DataLuns(LUNS, packages)
-        transport.node_modules = Iscsi.node_modules
+    def __init__(
+        self, kernel: Kernel, packages: Path, program: Path, transport: Transport | None = None
+    ) -> None:
+        if not transport:
+            transport = DataLuns(LUNS, packages)
+            transport.node_modules = Iscsi.node_modules
         transport.files |= {"bin/writer": WRITER}
         super().__init__(transport, kernel, packages, program)
         self.disk = self.device = ""
