@@ -132,7 +132,8 @@ fn a_mount_on_a_disk_that_cannot_stay_closed_begins_with_a_warning() {
     ] {
         let world = World::new();
         let mount = format!("--mount=/dev/null:{}", world.directory().display());
-        let mut qctl = world.start(1, &[option, &mount, "--profile=classic"], &[]);
+        let accept = "--accept-unfenced-mount";
+        let mut qctl = world.start(1, &[option, &mount, accept, "--profile=classic"], &[]);
         qctl.until("started");
         qctl.signal(Signal::SIGTERM);
         let printed = qctl.wait_for_exit().1;

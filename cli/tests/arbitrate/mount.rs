@@ -43,6 +43,12 @@ impl Volume {
     fn mount_option(&self) -> String {
         format!("--mount={}:{}", self.device, self.target.display())
     }
+
+    /// Starts `qctl` with this volume, which the emulated disk does not protect.
+    fn arbitrate(&self, world: &World, options: &[&str], command: &[&str]) -> RunningProcess {
+        let mount = [&self.mount_option(), "--accept-unfenced-mount"];
+        world.start(1, &[&mount, options].concat(), command)
+    }
 }
 
 impl Drop for Volume {
@@ -76,12 +82,11 @@ fn is_mounted(target: &Path) -> bool {
 
 /// Starts an owner whose command writes in the mounted file system until it is stopped.
 fn start(world: &World, volume: &Volume) -> RunningProcess {
-    let mount = volume.mount_option();
     let line = format!(
         "while :; do date >> {}; sleep 0.05; done",
         volume.target.join("log").display()
     );
-    let mut qctl = world.start(1, &[&mount], &["sh", "-c", &line]);
+    let mut qctl = volume.arbitrate(world, &[], &["sh", "-c", &line]);
     assert_eq!(qctl.until("mounted")["kind"], "ext4");
     qctl.until("command-started");
     qctl
@@ -186,8 +191,7 @@ fn busy_file_system_is_shut_down_on_loss_and_blocks_contending() {
             "shut down"
         );
 
-        let mount = volume.mount_option();
-        let (code, printed) = world.start(1, &[&mount], &["true"]).wait_for_exit();
+        let (code, printed) = volume.arbitrate(world, &[], &["true"]).wait_for_exit();
         assert_eq!(code, Some(107), "{printed}");
         assert!(printed.contains(&me), "{printed}");
         assert_eq!(world.registrations(), 0);
@@ -199,8 +203,7 @@ fn busy_file_system_is_shut_down_on_loss_and_blocks_contending() {
 #[test]
 fn manual_unmount_is_not_an_error() {
     with_volume(|world, volume| {
-        let mount = volume.mount_option();
-        let mut qctl = world.start(1, &[&mount], &["sleep", "600"]);
+        let mut qctl = volume.arbitrate(world, &[], &["sleep", "600"]);
         qctl.until("command-started");
         let umount = Command::new("umount").arg(&volume.target).output().unwrap();
         assert!(umount.status.success(), "{umount:?}");
@@ -216,9 +219,8 @@ fn manual_unmount_is_not_an_error() {
 #[test]
 fn watchdog_failure_leaves_nothing_mounted() {
     with_volume(|world, volume| {
-        let mount = volume.mount_option();
-        let options = ["--takeover=8s", "--watchdog=/dev/null", &mount];
-        let mut qctl = world.start(1, &options, &["true"]);
+        let options = ["--takeover=8s", "--watchdog=/dev/null"];
+        let mut qctl = volume.arbitrate(world, &options, &["true"]);
         qctl.until("watchdog-failed");
         let (code, printed) = qctl.wait_for_exit();
         assert_eq!(code, Some(15), "{printed}");
@@ -232,8 +234,7 @@ fn watchdog_failure_leaves_nothing_mounted() {
 #[test]
 fn hand_over_of_a_busy_file_system_keeps_unsynced_writes() {
     with_volume(|world, volume| {
-        let mount = volume.mount_option();
-        let mut owner = world.start(1, &["--again", &mount], &["sleep", "600"]);
+        let mut owner = volume.arbitrate(world, &["--again"], &["sleep", "600"]);
         owner.until("command-started");
         let path = volume.target.join("last");
         let mut file = File::create(&path).unwrap();
@@ -256,7 +257,14 @@ fn hand_over_of_a_busy_file_system_keeps_unsynced_writes() {
     });
 }
 
-/// Kills an owner, and waits until its keeper has ended the command. The mount stays.
+/// Starts an owner without a command, and so without a keeper that would shut its mount down.
+fn start_idle(world: &World, volume: &Volume) -> RunningProcess {
+    let mut qctl = volume.arbitrate(world, &[], &[]);
+    qctl.until("mounted");
+    qctl
+}
+
+/// Kills an owner, and waits until its keeper has exited. The mount stays.
 fn kill_owner(mut qctl: RunningProcess, volume: &Volume) {
     qctl.signal(Signal::SIGKILL);
     assert_eq!(qctl.wait_for_exit().0, None);
@@ -265,8 +273,7 @@ fn kill_owner(mut qctl: RunningProcess, volume: &Volume) {
 
 /// Runs an arbitration that must be refused, and returns its exit code and output.
 fn start_again(world: &World, volume: &Volume) -> (Option<i32>, String) {
-    let mount = volume.mount_option();
-    world.start(1, &[&mount], &["true"]).wait_for_exit()
+    volume.arbitrate(world, &[], &["true"]).wait_for_exit()
 }
 
 /// Returns the files of one kind in the host's runtime directory.
@@ -298,7 +305,7 @@ fn leave_orphan(world: &World, volume: &Volume) -> Option<i32> {
         world.file("keeper").display(),
         world.file("orphan").display()
     );
-    let mut qctl = world.start(1, &[&volume.mount_option()], &["sh", "-c", &line]);
+    let mut qctl = volume.arbitrate(world, &[], &["sh", "-c", &line]);
     qctl.until("command-started");
     let orphan = world.wait_for_number_in_file("orphan");
     let cgroups = std::fs::read_to_string(format!("/proc/{orphan}/cgroup")).unwrap();
@@ -320,7 +327,7 @@ fn leave_orphan(world: &World, volume: &Volume) -> Option<i32> {
 #[test]
 fn next_start_shuts_down_and_detaches_the_mount_of_a_killed_owner() {
     with_volume(|world, volume| {
-        let owner = start(world, volume);
+        let owner = start_idle(world, volume);
         let mut file = File::create(volume.target.join("open")).unwrap();
         kill_owner(owner, volume);
         let (code, printed) = start_again(world, volume);
@@ -408,7 +415,7 @@ fn next_start_leaves_a_mount_alone_that_is_not_the_recorded_one() {
     ];
     with_volume(|world, volume| {
         for change in changes {
-            kill_owner(start(world, volume), volume);
+            kill_owner(start_idle(world, volume), volume);
             change(world, volume);
             let (code, printed) = start_again(world, volume);
             assert_is_left_alone(volume);
@@ -428,7 +435,7 @@ fn kill_before_the_mount_is_recorded_leaves_nothing_mounted() {
         // The owner waits for this lock once the kernel has mounted the file system.
         let record = File::create(path).unwrap();
         record.lock().unwrap();
-        let mut owner = world.start(1, &[&volume.mount_option()], &["true"]);
+        let mut owner = volume.arbitrate(world, &[], &["true"]);
         let active = Path::new("/sys/fs/ext4").join(volume.device.trim_start_matches("/dev/"));
         until("an active file system", || active.exists().then_some(()));
         owner.signal(Signal::SIGKILL);
@@ -438,5 +445,116 @@ fn kill_before_the_mount_is_recorded_leaves_nothing_mounted() {
         let mut next = start(world, volume);
         next.signal(Signal::SIGTERM);
         assert_eq!(next.wait_for_exit().0, Some(143));
+    });
+}
+
+#[test]
+fn keeper_shuts_down_the_file_system_of_a_killed_owner() {
+    with_volume(|world, volume| {
+        let owner = start(world, volume);
+        let mut file = File::create(volume.target.join("open")).unwrap();
+        kill_owner(owner, volume);
+        let write = file.write_all(b"of an earlier term");
+        assert_safe!(write.is_err(), "the file system was not shut down");
+        drop(file);
+        start_and_stop(world, volume);
+    });
+}
+
+#[test]
+fn keeper_leaves_another_mount_in_the_same_place_alone() {
+    with_volume(|world, volume| {
+        let mut owner = volume.arbitrate(world, &[], &["sleep", "600"]);
+        owner.until("command-started");
+        let run = |command: &mut Command| assert!(command.status().unwrap().success());
+        run(Command::new("umount").arg(&volume.target));
+        let other = world.file("other");
+        File::create(&other).unwrap().set_len(16 << 20).unwrap();
+        run(Command::new("mke2fs")
+            .args(["-q", "-t", "ext4"])
+            .arg(&other));
+        run(Command::new("mount").arg(&other).arg(&volume.target));
+        kill_owner(owner, volume);
+        assert_is_left_alone(volume);
+    });
+}
+
+#[test]
+fn device_that_the_reservation_does_not_protect_is_refused() {
+    with_volume(|world, volume| {
+        let mut qctl = world.start(1, &[&volume.mount_option()], &["true"]);
+        let (code, printed) = qctl.wait_for_exit();
+        assert_eq!(code, Some(107), "{printed}");
+        assert!(printed.contains("--accept-unfenced-mount"), "{printed}");
+        assert_eq!(world.registrations(), 0);
+    });
+}
+
+#[test]
+fn unprotected_device_that_appears_after_the_start_is_not_mounted() {
+    with_volume(|world, volume| {
+        let mut owner = world.start(2, &[], &[]);
+        owner.until("owner");
+        let link = world.file("late");
+        let mount = format!("--mount={}:{}", link.display(), volume.target.display());
+        let mut standby = world.start(1, &["--wait", &mount], &["true"]);
+        until_mount_rehearsal(&mut standby);
+        std::os::unix::fs::symlink(&volume.device, link).unwrap();
+        owner.signal(Signal::SIGTERM);
+        let (code, printed) = standby.wait_for_exit();
+        assert_safe!(!printed.contains("command-started"), "{printed}");
+        assert_eq!(code, Some(15), "{printed}");
+        assert!(printed.contains("--accept-unfenced-mount"), "{printed}");
+    });
+}
+
+fn until_mount_rehearsal(qctl: &mut RunningProcess) -> Value {
+    loop {
+        let event = qctl.until("rehearsal");
+        if event["step"] == "mount" {
+            return event;
+        }
+    }
+}
+
+#[test]
+fn waiting_host_reports_what_it_could_not_mount() {
+    with_volume(|world, volume| {
+        let mut owner = world.start(2, &[], &[]);
+        owner.until("owner");
+        std::fs::remove_dir(&volume.target).unwrap();
+        let blank = vec![0; 16 << 20];
+        std::fs::write(&volume.device, blank).unwrap();
+        let mut standby = volume.arbitrate(world, &["--wait"], &["true"]);
+        let mut expect = |words: &str, would_fail: bool| {
+            let event = until_mount_rehearsal(&mut standby);
+            assert!(event["words"].to_string().contains(words), "{event}");
+            assert_eq!(event["would_fail"], would_fail);
+        };
+        expect("No such file", true);
+        std::fs::create_dir(&volume.target).unwrap();
+        expect("mkfs", true);
+        let made = Command::new("mke2fs").args(["-q", &volume.device]).status();
+        assert!(made.unwrap().success());
+        expect("nothing prevents", false);
+    });
+}
+
+#[test]
+fn ntfs_is_mounted_by_whichever_driver_the_host_has() {
+    with_volume(|world, volume| {
+        let made = Command::new("mkntfs")
+            .args(["-qQF", &volume.device])
+            .output();
+        if !made.is_ok_and(|it| it.status.success()) || !Path::new("/dev/fuse").exists() {
+            return test_support::skip("it needs ntfs-3g and FUSE");
+        }
+        let file = volume.target.join("row");
+        for line in ["echo row >$0", "grep -q row $0"] {
+            let command = ["sh", "-c", line, file.to_str().unwrap()];
+            let (code, printed) = volume.arbitrate(world, &[], &command).wait_for_exit();
+            assert_eq!(code, Some(0), "{printed}");
+            assert!(!file.exists() && !is_mounted(&volume.target), "{printed}");
+        }
     });
 }

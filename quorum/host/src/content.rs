@@ -3,6 +3,11 @@
 //!
 //! Invariant: any non-zero byte counts as content, whether or not it is recognised.
 
+use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::path::Path;
+
 /// A format's description, and the offset and value of its magic bytes.
 struct Signature {
     what: &'static str,
@@ -129,6 +134,25 @@ const fn signature_at(what: &'static str, offset: usize, bytes: &'static [u8]) -
         offset,
         bytes,
     }
+}
+
+/// Describes the content of a block device.
+///
+/// # Errors
+/// Fails if the device cannot be read.
+pub fn read(device: &Path) -> io::Result<Vec<&'static str>> {
+    let mut device = File::open(device)?;
+    // If a process has kept the device open, cached pages may predate another node's writes.
+    posix_fadvise(&device, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)?;
+    let bytes = device.seek(SeekFrom::End(0))?;
+    let window = u64::try_from(WINDOW_BYTES).unwrap_or(u64::MAX).min(bytes);
+    let mut read = |from| {
+        let mut part = Vec::new();
+        device.seek(SeekFrom::Start(from))?;
+        (&mut device).take(window).read_to_end(&mut part)?;
+        io::Result::Ok(part)
+    };
+    Ok(describe_content(&read(0)?, &read(bytes - window)?, bytes))
 }
 
 /// Describes a disk's content, given its size and up to [`WINDOW_BYTES`] from each end.

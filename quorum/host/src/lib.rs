@@ -2,11 +2,16 @@
 //!
 //! Nothing here knows who owns a disk. The callers decide when a host may mount or must stop.
 
+pub mod btrfs;
 pub mod conflict;
 pub mod content;
+pub mod driver;
 pub mod in_use;
 pub mod mount_calls;
+pub mod mounting;
 pub mod mounts;
+pub mod multipath;
 pub mod pinned;
 pub mod shutdown;
 pub mod stack;
+pub mod tools;

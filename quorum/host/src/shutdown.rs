@@ -2,11 +2,14 @@
 //! Shuts down a file system, so that it stops writing and returns EIO to its remaining users.
 //!
 //! After a shutdown, XFS writes nothing at all, and ext4 writes its journal's superblock once. f2fs
-//! and newer ntfs3 also support the ioctl. Other file systems return ENOTTY.
+//! and newer ntfs3 and btrfs also support the ioctl. Other file systems return ENOTTY.
 
+use crate::mounts::{Mount, Table};
 use nix::errno::Errno;
+use scsi::internal::hash::fnv1a64;
 use std::fs::File;
 use std::os::fd::AsRawFd;
+use std::{fmt, io};
 
 /// Flag that discards cached data, including the journal (`XFS_FSOP_GOING_FLAGS_NOLOGFLUSH`).
 const WITHOUT_LOG_FLUSH: u32 = 2;
@@ -28,4 +31,40 @@ pub fn shut_down(within: &File) -> Result<(), Errno> {
     // valid local u32.
     unsafe { fs_ioc_shutdown(within.as_raw_fd(), &raw mut flags) }?;
     Ok(())
+}
+
+/// Names a mount to another process in a few bytes. The kernel reuses the ID of a mount and the
+/// number of a btrfs, so the key also covers the device's name and the mount point.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MountKey(u64);
+
+impl From<&Mount> for MountKey {
+    fn from(mount: &Mount) -> Self {
+        let identity = (mount.id, mount.file_system, &mount.source, &mount.at);
+        Self(fnv1a64(format!("{identity:?}").as_bytes()))
+    }
+}
+
+impl fmt::Display for MountKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl MountKey {
+    /// Parses what `Display` has written.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        text.parse().ok().map(Self)
+    }
+
+    /// Shuts the mount's file system down, if the mount still exists.
+    ///
+    /// # Errors
+    /// Fails if another mount covers it, or if it does not support a shutdown.
+    pub fn shut_down(self) -> io::Result<()> {
+        let table = Table::own()?;
+        let mount = table.iter().find(|one| Self::from(*one) == self);
+        mount.map_or(Ok(()), |mount| Ok(shut_down(&mount.open_root()?)?))
+    }
 }

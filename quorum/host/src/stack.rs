@@ -17,8 +17,13 @@ impl Block {
         let number = found
             .filter(|one| one.file_type().is_block_device())?
             .rdev();
+        Some(Self::numbered(number))
+    }
+
+    /// Looks up a device number.
+    pub fn numbered(number: u64) -> Self {
         let (major, minor) = (libc::major(number), libc::minor(number));
-        Some(Self::at(format!("/sys/dev/block/{major}:{minor}").into()))
+        Self::at(format!("/sys/dev/block/{major}:{minor}").into())
     }
 
     /// Follows a link in sysfs.
@@ -168,6 +173,12 @@ impl Block {
         paths.map(|path| path.0.join("device/ioerr_cnt")).collect()
     }
 
+    /// Returns whether all of this device lies on the whole disks `disks`.
+    pub fn lies_within(&self, disks: &BTreeSet<Self>) -> bool {
+        let own = self.disks();
+        !own.is_empty() && own.is_subset(disks)
+    }
+
     /// Returns this device and all that are stored on it.
     pub fn and_above(&self) -> BTreeSet<Self> {
         self.closure(Self::directly_above)
@@ -253,6 +264,10 @@ mod tests {
         assert_eq!(block("sdb").disks(), [block("map")].into());
         assert_eq!(block("map").wwid().as_deref(), Some("naa.1"));
         assert!(block("sdc").and_above().contains(&block("luks")));
+        assert!(block("sdc/sdc1").lies_within(&block("sdc").disks()));
+        assert!(block("map").lies_within(&block("sda").disks()));
+        assert!(block("luks").lies_within(&["map", "sdc"].map(block).into()));
+        assert!(!block("luks").lies_within(&block("sdc").disks()));
         create_dir_all(top.join("lv/md/dev-map")).unwrap();
         write(top.join("lv/md/dev-map/state"), "faulty\n").unwrap();
         assert_eq!(block("luks").disks(), [block("sdc")].into());

@@ -383,7 +383,7 @@ events! {
         failed: bool,
         /// Whether the takeover would fail. It survives the failure of some paths.
         would_fail: bool,
-        /// The step: `read-state`, `read`, `writable`, `write` or `change`.
+        /// The step: `read-state`, `read`, `writable`, `write`, `change` or `mount`.
         step: String,
         /// The name of the path, or null if the cause concerns the whole disk.
         path: Option<String>,

@@ -30,6 +30,7 @@ mod other_times;
 mod outcome;
 mod phrases;
 mod printer;
+mod queueing;
 mod quorum_log;
 pub(crate) mod record;
 mod repeats;
@@ -41,6 +42,7 @@ mod site;
 mod standby_thread;
 mod systemd;
 pub(crate) mod timeline;
+mod tools;
 
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::ResultsDestination;
@@ -94,7 +96,8 @@ Exit status:
   24   another node holds the disk
   106  this node was the owner and lost the disk
   107  nothing was started because the disk is in use on this host (mounted
-       here or in a container, used for swap, or held)
+       here or in a container, used for swap, or held), or does not protect
+       the device of --mount
   112  the disk was not released because the --mount file system could not be
        unmounted, or is still mounted in a container
   113  the disk belongs to another cluster
@@ -160,10 +163,14 @@ pub(crate) struct Args {
     #[arg(long, value_name = "WHERE")]
     log: Option<quorum_log::LogLocation>,
     /// Mount this file system after winning the disk and before CMD starts, and unmount it after
-    /// CMD exits. If qctl is killed, its next start removes the mount. The log may be a file in it;
+    /// CMD exits. DEVICE is the disk, or a partition or volume on it. The log may be a file in it;
     /// a clean stop then does not park the disk, because no other node could read the mark
     #[arg(long, value_name = "DEVICE:DIR")]
     mount: Option<mount::Mount>,
+    /// Mount a device that the reservation does not protect. A node that has lost the disk can then
+    /// still write to the file system, and destroy the next owner's data
+    #[arg(long, requires = "mount")]
+    accept_unfenced_mount: bool,
     /// Time between TERM and KILL when CMD is stopped. Capped by the timings when the disk is lost
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::common::args::parse_duration)]
     grace: Duration,

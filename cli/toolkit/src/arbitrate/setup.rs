@@ -2,7 +2,7 @@
 //! names.
 
 use super::Args;
-use super::mount::{LeftoverError, Leftovers};
+use super::mount::{LeftoverError, Leftovers, protection};
 use super::quorum_log::LogAccess;
 use super::record::What;
 use super::session::failure_from_start_error;
@@ -100,8 +100,9 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     )?;
     let (mode, why) = choose_mode(args.mode, checked.disk())?;
     if args.freeze_for.is_some() {
-        refuse_unsafe_freeze(mode, checked.disk(), to_mount)?;
+        refuse_unsafe_freeze(mode)?;
     }
+    protection::refuse_unprotected(args, &site(args, checked.disk())?)?;
     let mut exclusion = PendingProof::default();
     if mode == Mode::Spc2 {
         remove_dead_paths(checked.disk());
@@ -177,10 +178,12 @@ fn site(args: &Args, disk: &Disk) -> Result<Site, Failure> {
     let host = simulated_host_dir(args);
     let (_, runtime_dir) = setup::directories(disk, host.as_deref()).map_err(refusal)?;
     let nexuses = disk.paths.iter().flat_map(|path| path.lock_names.clone());
+    let names = disk.paths.iter().map(|path| &path.name).chain([&disk.name]);
     Ok(Site {
         wwid: setup::name_in_files(disk, &runtime_dir),
         runtime_dir,
         nexuses: nexuses.collect(),
+        device_names: names.cloned().collect(),
     })
 }
 
@@ -266,13 +269,18 @@ fn open(args: &Args, context: &Context, purpose: Purpose) -> Result<Disk, Failur
         ..Options::default()
     };
     let patience = args.freeze_for.unwrap_or_default();
-    crate::disk::opening::open_by(&args.disk, &context.global, &options, |name, options| {
+    let open = |name: &str, options: &Options<'_>| {
         scsi::disk::internal::open_patiently(name, options, patience)
-    })
+    };
+    let mut disk = crate::disk::opening::open_by(&args.disk, &context.global, &options, open)?;
+    if let Some(mount) = &args.mount {
+        protection::admit_plain_volumes(&mut disk, mount.source());
+    }
+    Ok(disk)
 }
 
-/// Refuses `--freeze-for` where a thaw could not be proved safe, or a freeze would not stop writes.
-fn refuse_unsafe_freeze(mode: Mode, disk: &Disk, to_mount: Option<&Path>) -> Result<(), Failure> {
+/// Refuses `--freeze-for` where a thaw could not be proved safe.
+fn refuse_unsafe_freeze(mode: Mode) -> Result<(), Failure> {
     if mode == Mode::Spc2 {
         return Err(Failure::usage(
             "--freeze-for needs persistent reservations, because a SCSI-2 disk does not show \
@@ -280,23 +288,7 @@ fn refuse_unsafe_freeze(mode: Mode, disk: &Disk, to_mount: Option<&Path>) -> Res
             "omit --freeze-for, or use a disk that supports --mode pr",
         ));
     }
-    match to_mount {
-        Some(device) if !super::mount::is_on_disk(device, disk) => Err(Failure::new(
-            if device.exists() {
-                Exit::Usage
-            } else {
-                Exit::NoSuch
-            },
-            format!(
-                "--freeze-for cannot be used with --mount of {}, which is not part of {}: the kernel \
-                 would keep writing to it after another node has taken over",
-                device.display(),
-                disk.name
-            ),
-            "mount the arbitrated disk or one of its partitions, or omit --freeze-for",
-        )),
-        Some(_) | None => Ok(()),
-    }
+    Ok(())
 }
 
 /// Adds the exit code and the next step to a guard's refusal.

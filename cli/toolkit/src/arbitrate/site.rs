@@ -1,8 +1,11 @@
 //! Where an arbitration keeps the records from which its next start cleans up.
 
 use quorum_arbiter::arbiter::internal::host_file_name;
+use quorum_host::stack::Block;
 use scsi::internal::lock_file::{self, Sharing};
+use scsi::linux::{Roots, block_nodes};
 use serde::de::DeserializeOwned;
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::PathBuf;
@@ -23,9 +26,26 @@ pub(super) struct Site {
     pub(super) wwid: String,
     /// The names under which it locks its nexuses.
     pub(super) nexuses: Vec<String>,
+    /// The names of its disk and of that disk's paths.
+    pub(super) device_names: Vec<String>,
 }
 
 impl Site {
+    /// Returns the kernel's devices for the disk. An `iscsi://` or emulated disk has none.
+    pub(super) fn block_devices(&self) -> BTreeSet<Block> {
+        let blocks = self
+            .device_names
+            .iter()
+            .flat_map(|name| match Block::named(name) {
+                Some(block) => vec![block],
+                // A generic node, such as /dev/sg1.
+                None => (block_nodes(name, &Roots::default()).iter())
+                    .filter_map(|node| Block::named(node))
+                    .collect(),
+            });
+        blocks.flat_map(|block| block.disks()).collect()
+    }
+
     /// Returns the valid records of this kind for all disks, with their files.
     pub(super) fn records<T: DeserializeOwned>(&self, kind: &str) -> Vec<(PathBuf, T)> {
         let prefix = format!("{kind}+");

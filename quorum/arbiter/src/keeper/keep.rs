@@ -42,6 +42,7 @@ use nix::sys::time::TimeSpec;
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
+use quorum_host::shutdown::MountKey;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -129,7 +130,13 @@ pub(super) struct Extras {
 
 /// Like [`keep`], for a forked keeper.
 pub(super) fn keep_with(charge: &KeeperArgs, extras: Extras) -> io::Result<()> {
-    Keeper::new(charge, extras.timer)?.run(charge, &extras.environment)
+    let mut keeper = Keeper::new(charge, extras.timer)?;
+    let ran = keeper.run(charge, &extras.environment);
+    if let Some(mount) = keeper.mount.filter(|_| keeper.is_orphaned) {
+        // The parent's next start tries again.
+        let _best_effort = mount.shut_down();
+    }
+    ran
 }
 
 struct Keeper {
@@ -137,6 +144,8 @@ struct Keeper {
     received: Vec<u8>,
     /// Whether the parent program has died, in which case no more requests will arrive.
     is_orphaned: bool,
+    /// The parent's file system, whose cached writes must not outlive the parent.
+    mount: Option<MountKey>,
     timer: TimerFd,
     shared_timer: Option<OwnedFd>,
     children: SignalFd,
@@ -236,6 +245,7 @@ impl Keeper {
             channel,
             received: Vec::new(),
             is_orphaned: false,
+            mount: None,
             timer: TimerFd::new(ClockId::CLOCK_BOOTTIME, TimerFlags::TFD_CLOEXEC)?,
             shared_timer,
             children: SignalFd::with_flags(&child, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)?,
@@ -251,7 +261,7 @@ impl Keeper {
         })
     }
 
-    fn run(mut self, charge: &KeeperArgs, environment: &[(OsString, OsString)]) -> io::Result<()> {
+    fn run(&mut self, charge: &KeeperArgs, environment: &[(OsString, OsString)]) -> io::Result<()> {
         if !self.may_start() {
             self.send_report(Report::NotStarted {
                 errno: DEADLINE_EXPIRED_ERRNO,
@@ -478,6 +488,7 @@ impl Keeper {
             }
             KeeperOrder::Stop(grace) => self.terminate(grace, false),
             KeeperOrder::Kill => self.kill(),
+            KeeperOrder::Mount(key) => self.mount = Some(key),
         }
     }
 

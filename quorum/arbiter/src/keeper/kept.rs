@@ -190,6 +190,12 @@ impl SupervisedCommand {
         self.send(KeeperOrder::Thaw(until.elapsed_since_zero()));
     }
 
+    /// Makes the keeper shut down the file system of `mount` if this process dies.
+    #[doc(hidden)]
+    pub fn shut_down_if_orphaned(&self, mount: &quorum_host::mounts::Mount) {
+        self.send(KeeperOrder::Mount(mount.into()));
+    }
+
     /// Kills the command with SIGKILL.
     pub fn kill(&self) {
         self.send(KeeperOrder::Kill);

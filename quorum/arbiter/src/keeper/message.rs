@@ -1,5 +1,6 @@
 //! Messages between a keeper and the program that started it. Each is one line of plain text.
 
+use quorum_host::shutdown::MountKey;
 use std::time::Duration;
 
 /// The error number in [`Report::NotStarted`] if the deadline expired before the keeper was ready.
@@ -18,6 +19,8 @@ pub(super) enum KeeperOrder {
     Stop(Duration),
     /// Kill the command with SIGKILL.
     Kill,
+    /// Shut this mount's file system down if the parent dies.
+    Mount(MountKey),
 }
 
 /// A message from the keeper. If the stream ends without [`Report::Ended`], the keeper is dead.
@@ -63,6 +66,7 @@ impl KeeperOrder {
             Self::Thaw(until) => format!("thaw {}\n", nanoseconds(until)),
             Self::Stop(grace) => format!("stop {}\n", nanoseconds(grace)),
             Self::Kill => String::from("kill\n"),
+            Self::Mount(key) => format!("mount {key}\n"),
         }
     }
 
@@ -71,6 +75,7 @@ impl KeeperOrder {
             Some(("until", at)) => Some(Self::Until(Duration::from_nanos(at.parse().ok()?))),
             Some(("thaw", until)) => Some(Self::Thaw(Duration::from_nanos(until.parse().ok()?))),
             Some(("stop", grace)) => Some(Self::Stop(Duration::from_nanos(grace.parse().ok()?))),
+            Some(("mount", key)) => MountKey::parse(key).map(Self::Mount),
             Some(_) => None,
             None => match line.trim_end() {
                 "fence" => Some(Self::Fence),

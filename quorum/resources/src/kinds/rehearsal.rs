@@ -4,13 +4,13 @@
 //! what a start needs. It may be mistaken, so most of its findings are only doubts. Addresses, NFS
 //! servers and guests begin their start with `fits`, and replicated types run on their standbys.
 
-use super::filesystem::driver::is_installed;
 use super::table::declaration_of;
 use super::{Outcome, Place, Trouble, data_disks};
 use crate::check_program::locate;
 use quorum_core::kinds::TypeFacts;
 use quorum_core::resource::internal::{activates_volumes, sources_of};
 use quorum_core::views::{Group, Resource, Views};
+use quorum_host::tools::is_installed;
 use std::path::Path;
 
 /// Why a resource might not start on this node, the gravest kind first.

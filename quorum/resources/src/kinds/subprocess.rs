@@ -22,8 +22,7 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The `PATH` of subprocesses.
-pub(super) const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+pub(super) use quorum_host::tools::SEARCH_PATH;
 
 /// Number of trailing bytes of standard error that are kept.
 const STDERR_BYTES_MAX: usize = 8 << 10;

@@ -8,9 +8,10 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::fencing::FLUSH_TIME;
 use quorum_core::ids::Position;
+use quorum_host::btrfs;
 use quorum_host::mounts::Table;
 use quorum_host::shutdown::shut_down;
-use std::fs;
+use quorum_host::stack::Block;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -66,7 +67,7 @@ fn silence_disks(run_dir: &Path, record: &Record, deadline: Instant) -> io::Resu
     let mut exclusive = disks.iter().filter(|one| one.medium != Medium::HostDisk);
     Ok(
         Flush::of_volumes(still_writable)?.ends_within(Duration::MAX)?
-            && !exclusive.any(has_commands_in_flight),
+            && !exclusive.any(|one| has_commands_in_flight(one, &table)),
     )
 }
 
@@ -82,8 +83,11 @@ fn try_shut_down(volume: &Volume, table: &Table) -> bool {
     }
 }
 
-fn has_commands_in_flight(volume: &Volume) -> bool {
-    let (major, minor) = (libc::major(volume.number), libc::minor(volume.number));
-    let counts = fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/inflight"));
-    counts.is_ok_and(|text| text.split_whitespace().any(|count| count != "0"))
+fn has_commands_in_flight(volume: &Volume, table: &Table) -> bool {
+    // The number of a btrfs belongs to no block device.
+    let mount = table.iter().find(|one| volume.is_mounted_as(one));
+    let members = mount.and_then(|mount| btrfs::mounted_with(&mount.source));
+    let devices = members.unwrap_or_else(|| vec![Block::numbered(volume.number)]);
+    let is_busy = |counts: String| counts.split_whitespace().any(|count| count != "0");
+    devices.iter().any(|one| is_busy(one.read("inflight")))
 }

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// The packages that provide the tools and their libraries.
-const PACKAGES: [&str; 42] = [
+const PACKAGES: [&str; 45] = [
     "busybox-static",
     "sg3-utils",
     "libsgutils2-1.46-2",
@@ -42,6 +42,9 @@ const PACKAGES: [&str; 42] = [
     "libext2fs2",
     "libcom-err2",
     "libss2",
+    "xfsprogs",
+    "libinih1",
+    "btrfs-progs",
     "ntfs-3g",
     "libntfs-3g89",
     "multipath-tools",
@@ -64,7 +67,7 @@ const PACKAGES: [&str; 42] = [
 const CXX_RUNTIME_PACKAGES: [&str; 2] = ["libstdc++6", "libgcc-s1"];
 
 /// Programs that every guest has.
-const PROGRAMS: [&str; 21] = [
+const PROGRAMS: [&str; 23] = [
     "sg_persist",
     "sg_raw",
     "sg_reset",
@@ -81,6 +84,8 @@ const PROGRAMS: [&str; 21] = [
     "partx",
     "mkfs.ext4",
     "e2fsck",
+    "mkfs.xfs",
+    "mkfs.btrfs",
     "mkntfs",
     "ntfsfix",
     "dmsetup",

@@ -12,9 +12,10 @@
 //!
 //! The first step cannot have the locks of the nexuses, because the old command holds them.
 
-use super::Mount;
 use super::record::Record;
+use super::shut_down_and_detach;
 use crate::arbitrate::command_record::CommandRecord;
+use crate::arbitrate::queueing;
 use crate::arbitrate::site::{Site, read_record};
 use quorum_arbiter::arbiter::internal::lock_nexuses;
 use quorum_arbiter::arbiter::{LockError, now};
@@ -93,14 +94,19 @@ impl Leftovers {
             let nexuses = [site.nexuses.as_slice(), &record.nexuses].concat();
             let locks = wait_for(|| lock_nexuses(&site.runtime_dir, &site.wwid, &nexuses))
                 .map_err(LeftoverError::Lock)?;
-            let mount = Mount::left_at(&record.source, &record.at);
-            let (what, path) = (mount.describe(), path.to_owned());
+            let what = format!("{} on {}", record.source.display(), record.at.display());
+            let (site, path) = (site.clone(), path.to_owned());
             let detach = move || {
                 // A thread that hangs keeps the locks.
                 let _locks = (file, locks);
-                if record.is_mounted()? {
+                if record.is_mounted()?
+                    && let Some(mount) = Table::own()?.at(&record.at)
+                {
+                    // If the queue stays, the caller reports the timeout.
+                    let _best_effort = queueing::disable(&site);
                     // The guards report a file system that outlives its mount.
-                    mount.shut_down_and_detach()?;
+                    shut_down_and_detach(mount.open_root(), &record.at)?;
+                    let _the_session_tries_again = queueing::restore(&site);
                 }
                 fs::remove_file(path)
             };

@@ -11,34 +11,35 @@
 //! * After losing the disk. The file system is first shut down, if it supports that ([`shutdown`]),
 //!   so that it cannot write even if it stays active.
 //!
-//! The mount is recorded ([`record`]), so that the next start can remove it if this process is
-//! killed ([`leftovers`]).
+//! If this process is killed, the command's keeper shuts the file system down. The mount is
+//! recorded ([`record`]), so that the next start can remove it ([`leftovers`]).
 //!
 //! The system calls block, so they run on separate threads that report to the session.
 
 mod leftovers;
+pub(super) mod protection;
 mod record;
+mod rehearsal;
 
 pub(super) use leftovers::{LeftoverError, Leftovers};
+pub(super) use rehearsal::Rehearsal;
 
 use super::site::Site;
+use super::tools;
 use nix::errno::Errno;
-use nix::mount::{MntFlags, MsFlags, mount};
+use nix::mount::MntFlags;
 use nix::sys::statvfs::{FsFlags, fstatvfs};
-use quorum_host::conflict;
-use quorum_host::in_use;
+use quorum_host::driver::{Driver, first_supported_type};
 use quorum_host::mount_calls::UnattachedMount;
-use quorum_host::mounts::Table;
+use quorum_host::mounting::{MountError, Mounting};
+use quorum_host::mounts::{self, Table};
 use quorum_host::pinned::{Pinned, unmount_at};
-use quorum_host::shutdown;
+use quorum_host::{content, in_use, shutdown};
 use record::{Position, RecordFile};
-use scsi::disk::Disk;
 use scsi::disk::internal::foreign_paths;
-use scsi::linux::{Roots, block_nodes};
-use std::fs::{self, File, OpenOptions};
+use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -66,6 +67,23 @@ pub(super) struct Mount {
     record: Arc<Mutex<Option<RecordFile>>>,
 }
 
+/// The devices that an arbitration may mount.
+#[derive(Clone, Debug)]
+pub(super) struct Permit {
+    pub(super) site: Site,
+    /// Whether the device may lie outside the site's disk.
+    pub(super) accepts_unfenced: bool,
+}
+
+impl Permit {
+    fn check(&self, device: &Path) -> Result<(), String> {
+        if self.accepts_unfenced {
+            return Ok(());
+        }
+        protection::check(device, &self.site)
+    }
+}
+
 impl FromStr for Mount {
     type Err = String;
 
@@ -86,16 +104,6 @@ impl FromStr for Mount {
 }
 
 impl Mount {
-    /// Returns the mount that another process has left at `at`.
-    fn left_at(source: &Path, at: &Path) -> Self {
-        Self {
-            source: source.to_owned(),
-            target: at.to_owned(),
-            mounted_at: Arc::new(Mutex::new(Some(at.to_owned()))),
-            record: Arc::default(),
-        }
-    }
-
     /// Formats the mount as `/dev/sdb1 on /srv/q`.
     pub(super) fn describe(&self) -> String {
         format!("{} on {}", self.source.display(), self.target.display())
@@ -111,60 +119,51 @@ impl Mount {
         &self.target
     }
 
-    /// Mounts the device and returns the file system type that the kernel accepted.
+    /// Mounts the device and returns the name of its driver.
     ///
     /// # Errors
     /// Returns the kernel's error. Also fails if a file system is still active on the device,
     /// because mounting it again would show its cached data instead of the disk's contents.
-    pub(super) fn mount(&self, site: &Site) -> io::Result<String> {
+    pub(super) fn mount(&self, permit: &Permit) -> io::Result<String> {
         let mut mounted_at = self.lock();
         self.ensure_unused(UNMOUNT_RETRIES)?;
         if let Some((_, why)) = foreign_paths(&self.source.to_string_lossy()).pop_first() {
             return Err(io::Error::other(why));
         }
+        let found = content::read(&self.source)?;
+        permit.check(&self.source).map_err(io::Error::other)?;
         let target = Pinned::open(&self.target)?;
         let resolved = target.path().read_link()?;
-        let mut refused = Errno::ENODEV;
-        for kind in block_fs_types(&fs::read_to_string("/proc/filesystems")?) {
-            match self.mount_as(&kind, &target) {
-                Ok(unattached) => {
-                    // Without the first step, the mount is in its place already.
-                    *mounted_at = unattached.is_none().then(|| resolved.clone());
-                    self.record_and_attach(site, unattached, &target, &resolved)
-                        .inspect_err(|_| self.undo(&mut mounted_at))?;
-                    *mounted_at = Some(resolved);
-                    return Ok(kind);
-                }
-                // Wrong file system type.
-                Err(Errno::EINVAL) => refused = Errno::EINVAL,
-                Err(errno) => {
-                    refused = errno;
-                    break;
-                }
-            }
-        }
-        let refused = io::Error::from(refused);
-        Err(match conflict::describe(&self.source.to_string_lossy()) {
-            Some(why) => io::Error::new(refused.kind(), format!("{refused}: {why}")),
-            None => refused,
-        })
+        let mounting = Mounting {
+            device: &self.source,
+            directory: &target,
+            driver: choose_driver(&found).map_err(io::Error::other)?,
+            run: &tools::run,
+        };
+        let unattached = mounting
+            .mount_unattached()
+            .map_err(|MountError { refusal, cause }| {
+                let cause = cause.unwrap_or_else(|| "see the kernel log (`dmesg`)".to_owned());
+                io::Error::other(format!("{refusal}: {cause}"))
+            })?;
+        // Without the first step, the mount is in its place already.
+        *mounted_at = unattached.is_none().then(|| resolved.clone());
+        self.record_and_attach(&permit.site, unattached, &target, &resolved)
+            .inspect_err(|_| self.undo(&mut mounted_at))?;
+        *mounted_at = Some(resolved);
+        let listed = self
+            .listed()
+            .ok()
+            .filter(|_| mounting.driver == Driver::AUTOMATIC);
+        Ok(listed.map_or_else(|| mounting.driver.name.to_owned(), |it| it.driver))
     }
 
-    /// Mounts the device with one driver. Returns the mount that is still to be attached, or `None`
-    /// if the kernel can only mount at `target` in one step.
-    fn mount_as(&self, kind: &str, target: &Pinned) -> Result<Option<UnattachedMount>, Errno> {
-        let unattached = UnattachedMount::new(&self.source, kind)?;
-        if unattached.is_none() {
-            let (source, flags) = (&self.source, MsFlags::MS_NODEV | MsFlags::MS_NOSUID);
-            mount(
-                Some(source),
-                &target.path(),
-                Some(kind),
-                flags,
-                None::<&str>,
-            )?;
-        }
-        Ok(unattached)
+    /// Returns the kernel's entry for this process's mount.
+    pub(super) fn listed(&self) -> io::Result<mounts::Mount> {
+        let table = Table::own()?;
+        let record = self.record();
+        let listed = record.as_ref().and_then(|it| it.find(&table, &self.source));
+        Ok(listed.ok_or(NOT_MOUNTED_ERRNO)?.clone())
     }
 
     /// Records the mount first, so that a kill at any time leaves none without a record.
@@ -264,18 +263,12 @@ impl Mount {
             self.forget(&mut mounted_at);
             return Ok(false);
         }
-        let shut_down = self
-            .open_root()
-            .and_then(|root| Ok(shutdown::shut_down(&root)?));
-        match unmount_at(target, MntFlags::MNT_DETACH) {
-            Ok(()) | Err(NOT_MOUNTED_ERRNO | Errno::ENOENT) => {}
-            Err(errno) => return Err(errno.into()),
-        }
+        let is_shut_down = shut_down_and_detach(self.open_root(), target)?;
         self.forget(&mut mounted_at);
-        Ok(shut_down.is_ok())
+        Ok(is_shut_down)
     }
 
-    /// Returns whether the mount still exists. For a leftover, its finder has checked that.
+    /// Returns whether the mount still exists.
     ///
     /// # Errors
     /// Fails if another mount covers it, because an unmount would remove that one instead.
@@ -320,15 +313,7 @@ impl Mount {
     }
 
     fn open_root(&self) -> io::Result<File> {
-        let mut options = OpenOptions::new();
-        options.read(true).custom_flags(libc::O_DIRECTORY);
-        let root = options.open(&self.target)?;
-        // If our file system is already unmounted, the mount point now belongs to the host's own
-        // file system.
-        if root.metadata()?.dev() != fs::metadata(&self.source)?.rdev() {
-            return Err(NOT_MOUNTED_ERRNO.into());
-        }
-        Ok(root)
+        self.listed()?.open_root()
     }
 
     fn ensure_unused(&self, attempts: u32) -> io::Result<()> {
@@ -339,20 +324,21 @@ impl Mount {
     }
 }
 
-/// Returns whether `device` is one of the disk's block devices or partitions.
-pub(super) fn is_on_disk(device: &Path, disk: &Disk) -> bool {
-    let number = |node: &Path| fs::metadata(node).ok().map(|it| it.rdev());
-    let names = disk.paths.iter().map(|path| &path.name).chain([&disk.name]);
-    let mut nodes = names.flat_map(|name| block_nodes(name, &Roots::default()));
-    number(device).is_some_and(|wanted| nodes.any(|node| number(node.as_ref()) == Some(wanted)))
+/// Detaches the mount at `at`, and returns whether its file system could be shut down first.
+fn shut_down_and_detach(root: io::Result<File>, at: &Path) -> io::Result<bool> {
+    let is_shut_down = root.is_ok_and(|root| shutdown::shut_down(&root).is_ok());
+    match unmount_at(at, MntFlags::MNT_DETACH) {
+        Ok(()) | Err(NOT_MOUNTED_ERRNO | Errno::ENOENT) => Ok(is_shut_down),
+        Err(errno) => Err(errno.into()),
+    }
 }
 
-/// Returns the file system types that use block devices, in the kernel's order.
-fn block_fs_types(proc_filesystems: &str) -> Vec<String> {
-    let on_blocks = proc_filesystems
-        .lines()
-        .filter_map(|line| line.strip_prefix('\t'));
-    on_blocks.map(str::to_owned).collect()
+/// Returns the driver for a device's content.
+fn choose_driver(found: &[&'static str]) -> Result<Driver, String> {
+    if found.is_empty() {
+        return Err("the device is empty; create a file system on it with mkfs".to_owned());
+    }
+    first_supported_type(found).map_or(Ok(Driver::AUTOMATIC), Driver::best_for)
 }
 
 #[cfg(test)]
@@ -374,14 +360,6 @@ mod tests {
     }
 
     #[test]
-    fn only_file_systems_on_block_devices_are_tried() {
-        assert_eq!(
-            block_fs_types("nodev\tproc\n\text4\nnodev\ttmpfs\n\tntfs3\n"),
-            ["ext4", "ntfs3"]
-        );
-    }
-
-    #[test]
     fn missing_device_is_an_error() {
         let mount: Mount = "/nonexistent/device:/nonexistent/directory"
             .parse()
@@ -390,8 +368,13 @@ mod tests {
             runtime_dir: "/nonexistent/run".into(),
             wwid: String::new(),
             nexuses: Vec::new(),
+            device_names: Vec::new(),
         };
-        assert!(mount.mount(&site).is_err());
+        let permit = Permit {
+            site,
+            accepts_unfenced: true,
+        };
+        assert!(mount.mount(&permit).is_err());
         assert!(mount.unmount().is_err());
         assert!(mount.detach().is_err());
     }

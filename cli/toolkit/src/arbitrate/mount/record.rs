@@ -7,9 +7,11 @@
 use crate::arbitrate::site::Site;
 use nix::sys::statvfs::{FsFlags, fstatvfs};
 use quorum_arbiter::host::boot_id;
+use quorum_host::btrfs;
 use quorum_host::mount_calls::{mount_id, unique_mount_id};
 use quorum_host::mounts::{self, Table};
 use quorum_host::pinned::Pinned;
+use quorum_host::stack::Block;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -56,10 +58,19 @@ pub(super) enum Position {
 
 impl MountId {
     /// Finds the mount of `source`. The name identifies btrfs after its device has vanished.
+    fn find<'a>(&self, table: &'a Table, source: &Path) -> Option<&'a mounts::Mount> {
+        let mut with_id = table.iter().filter(|it| it.id == self.id);
+        with_id.find(|it| self.is_device_of(it) || Path::new(&it.source) == source)
+    }
+
+    /// The table names any one of the devices of a btrfs.
+    fn is_device_of(&self, mount: &mounts::Mount) -> bool {
+        let is_member = |all: Vec<Block>| all.contains(&Block::numbered(self.device));
+        mount.is_on(self.device) || btrfs::mounted_with(&mount.source).is_some_and(is_member)
+    }
+
     fn position(&self, table: &Table, source: &Path) -> Position {
-        let Some(own) = table.iter().find(|it| {
-            it.id == self.id && (it.is_on(self.device) || Path::new(&it.source) == source)
-        }) else {
+        let Some(own) = self.find(table, source) else {
             return Position::Gone;
         };
         // Propagation can list a copy of the mount at the same path, which does not cover it.
@@ -108,7 +119,7 @@ impl Record {
 
     /// Returns whether a line of a mount table may be the recorded mount.
     pub(super) fn matches(&self, mount: &mounts::Mount) -> bool {
-        mount.id == self.mount.id && mount.is_on(self.mount.device)
+        mount.id == self.mount.id && self.mount.is_device_of(mount)
     }
 }
 
@@ -148,6 +159,11 @@ impl RecordFile {
             _locked: file,
             record,
         })
+    }
+
+    /// Finds this process's mount of `source`.
+    pub(super) fn find<'a>(&self, table: &'a Table, source: &Path) -> Option<&'a mounts::Mount> {
+        self.record.mount.find(table, source)
     }
 
     /// Returns where `table` has this process's mount of `source`.

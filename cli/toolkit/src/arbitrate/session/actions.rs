@@ -4,13 +4,14 @@
 //! [`crate::arbitrate::quorum_log`]), which report their results to the main loop.
 
 use super::{Message, Session, instant_to_moment, term_end};
-use crate::arbitrate::mount::Mount;
+use crate::arbitrate::mount::{Mount, Permit};
 use crate::arbitrate::record::What;
 use crate::arbitrate::setup::still_in_use_hint;
 use crate::arbitrate::{event_text, log_placement, quorum_log};
 use crate::common::exit::{Exit, Failure, Outcome};
 use quorum_arbiter::keeper::SupervisedCommand;
 use quorum_arbiter::log::LogError;
+use quorum_protocol::arbitration::Stopped;
 use quorum_protocol::internal::outputs::TenancyOutput;
 use quorum_protocol::tenancy::{Input, Output, Phase};
 use std::io;
@@ -23,10 +24,15 @@ impl Session<'_> {
     /// Executes `output`. Returns the resulting input if it is available immediately.
     pub(super) fn execute(&mut self, output: Output) -> Option<Input> {
         match output.into() {
-            TenancyOutput::Enter(phase) => self.notify_manager(phase),
+            TenancyOutput::Enter(phase) => {
+                if phase == Phase::Losing {
+                    self.fail_queued_writes();
+                }
+                self.notify_manager(phase);
+            }
             TenancyOutput::Mount => {
-                let site = self.site.clone();
-                self.spawn_mount_action(move |mount| Message::Mounted(mount.mount(&site)));
+                let permit = self.mount_permit();
+                self.spawn_mount_action(move |mount| Message::Mounted(mount.mount(&permit)));
             }
             TenancyOutput::Unmount => {
                 let (log, end) = (self.claimed.take(), self.term_end());
@@ -77,6 +83,11 @@ impl Session<'_> {
                 why,
                 handed_over,
             } => {
+                // A loss during a release enters no new phase.
+                if !handed_over && matches!(why, Stopped::Deposed { .. } | Stopped::SelfStop { .. })
+                {
+                    self.fail_queued_writes();
+                }
                 let what = if handed_over {
                     event_text::hand_over_event(&why, self.cluster)
                 } else {
@@ -147,6 +158,13 @@ impl Session<'_> {
             std::thread::spawn(move || {
                 let _loop_is_over = inbox.send(act(mount));
             });
+        }
+    }
+
+    pub(super) fn mount_permit(&self) -> Permit {
+        Permit {
+            site: self.site.clone(),
+            accepts_unfenced: self.args.accept_unfenced_mount,
         }
     }
 

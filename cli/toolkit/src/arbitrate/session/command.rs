@@ -2,6 +2,7 @@
 
 use super::{Message, Session};
 use crate::arbitrate::command_record::CommandRecordFile;
+use crate::arbitrate::mount::Mount;
 use crate::arbitrate::record::What;
 use crate::common::clock::since_boot;
 use nix::unistd::Pid;
@@ -49,6 +50,9 @@ impl Session<'_> {
         match kept {
             Ok(kept) => {
                 kept.follow(ownership);
+                if let Some(Ok(mount)) = self.args.mount.as_ref().map(Mount::listed) {
+                    kept.shut_down_if_orphaned(&mount);
+                }
                 self.command = Some(kept);
                 None
             }

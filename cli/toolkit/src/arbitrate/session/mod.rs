@@ -28,6 +28,7 @@ mod closed;
 mod command;
 mod freeze;
 mod hand_over;
+mod queueing;
 mod rehearsal;
 mod start;
 mod term_end;
@@ -118,6 +119,10 @@ enum Message {
     LogFinding(Finding),
     /// A step of the takeover would fail, or works again.
     Rehearsal(Report),
+    /// Why this waiting node could not mount the file system, or `None` once it could.
+    MountObstacle(Option<String>),
+    /// A failure to turn multipath's queueing off or on.
+    Queueing(String),
 }
 
 struct Session<'a> {
@@ -140,6 +145,8 @@ struct Session<'a> {
     /// Where the mount and the command are recorded.
     site: Site,
     command_record: Option<CommandRecordFile>,
+    /// The thread that fails multipath's queue, once the disk is lost.
+    unqueueing: Option<std::thread::JoinHandle<()>>,
     /// Access to the quorum log, if one is configured.
     log: Option<LogAccess>,
     epochs: EpochFile,
@@ -267,6 +274,7 @@ pub(super) fn run(
         stop_time: times.stop_time,
         site: setup.site,
         command_record: None,
+        unqueueing: None,
         log: setup.log,
         epochs: setup.epochs,
         claimed: None,
@@ -295,6 +303,8 @@ pub(super) fn run(
     }
     session.manager.set_status("contending for the disk");
     session.spawn_inbox_forwarders();
+    session.restore_earlier_queueing();
+    let mount_rehearsal = session.start_mount_rehearsal();
     let _rehearsal = session.start_rehearsal(&config, &context.global);
     // This thread feeds the arbiter, so it needs the same priority as the arbiter's threads. Those
     // threads already report if the priority is denied.
@@ -303,6 +313,8 @@ pub(super) fn run(
         &incoming,
         session.manager.ping_interval().min(times.self_stop / 4),
     );
+    drop(mount_rehearsal);
+    session.restore_queueing();
     Ok(session.finish(&times, context))
 }
 
@@ -409,6 +421,8 @@ impl Session<'_> {
                 self.step(Input::Marked { error, arrived });
             }
             Message::Rehearsal(report) => self.on_rehearsal_report(&report),
+            Message::MountObstacle(obstacle) => self.on_mount_obstacle(obstacle),
+            Message::Queueing(why) => self.print_remark(&why),
             Message::LogClosed => self.arbiter.release(),
             Message::LogFinding(Finding::Superseded) => {
                 // The next claim decides whether the term can continue.

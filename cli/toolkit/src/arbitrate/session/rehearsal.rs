@@ -1,6 +1,7 @@
 //! Rehearses the takeover while this node waits, and prints what would fail.
 
 use super::{Message, Session};
+use crate::arbitrate::mount;
 use crate::arbitrate::record::What;
 use crate::common::Global;
 use crate::disk::opening::open_without_usages;
@@ -34,6 +35,31 @@ impl Session<'_> {
         WaitingRehearsal::start(&self.arbiter, config, open, report)
             .inspect_err(|why| self.print_remark(&format!("cannot rehearse a takeover: {why}")))
             .ok()
+    }
+
+    /// Starts to check what the mount needs, for as long as the handle lasts.
+    pub(super) fn start_mount_rehearsal(&self) -> Option<mount::Rehearsal> {
+        let inbox = self.inbox_tx.clone();
+        let report = move |obstacle| {
+            let _loop_is_over = inbox.send(Message::MountObstacle(obstacle));
+        };
+        let mount = self.args.mount.clone()?;
+        Some(mount::Rehearsal::start(mount, self.mount_permit(), report))
+    }
+
+    pub(super) fn on_mount_obstacle(&mut self, obstacle: Option<String>) {
+        let (what, failed) = (self.describe_mount(), obstacle.is_some());
+        self.print(What::Rehearsal {
+            failed,
+            would_fail: failed,
+            step: "mount".to_owned(),
+            path: None,
+            cause: "cannot-mount".to_owned(),
+            words: match obstacle {
+                Some(why) => format!("a takeover would fail to mount {what}: {why}"),
+                None => format!("nothing prevents the mount of {what} any more"),
+            },
+        });
     }
 
     pub(super) fn on_rehearsal_report(&mut self, report: &Report) {

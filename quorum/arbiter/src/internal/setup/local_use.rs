@@ -1,9 +1,8 @@
 //! Checks what else on this host may write to a disk.
 
-use super::{OPEN_TIMEOUT, SetupError, within};
+use super::{DeviceStack, OPEN_TIMEOUT, SetupError, within};
 use quorum_host::in_use;
 use scsi::disk::Disk;
-use scsi::linux::{Roots, claimable_nodes};
 use std::path::{Path, PathBuf};
 
 /// How many times to check whether a block device is in use. Another process may only be probing it
@@ -47,10 +46,8 @@ fn refuse_if_used(disk: &Disk, to_mount: Option<&Path>) -> Result<(), SetupError
 /// Checks only the paths that will be registered, because the disk rejects writes on the others.
 fn refuse_hidden_mount(disk: &Disk, to_mount: Option<&Path>) -> Result<(), SetupError> {
     let mut devices = Vec::from_iter(to_mount.map(Path::to_owned));
-    for path in &disk.paths {
-        let nodes = claimable_nodes(&path.name, &Roots::default());
-        devices.extend(nodes.into_iter().map(PathBuf::from));
-    }
+    let stack = DeviceStack::on(disk.paths.iter().map(|path| path.name.as_str()));
+    devices.extend(stack.unstacked_nodes());
     // A device that cannot be opened is reported by the code that uses it.
     let probe = |device: &PathBuf| in_use::describe_claimant(device, IN_USE_CHECKS).ok()?;
     match within(2 * OPEN_TIMEOUT, move || devices.iter().find_map(probe)) {

@@ -115,7 +115,7 @@ impl DeviceStack {
 
     /// Leaves out the devices that another one claims, which writes nothing of its own. A partition
     /// comes before its disk, which is busy whenever the partition is.
-    fn unstacked_nodes(&self) -> Vec<PathBuf> {
+    pub(super) fn unstacked_nodes(&self) -> Vec<PathBuf> {
         let is_unstacked = |name: &&String| {
             let mut parts = self.partitions(name).into_iter().chain([(*name).clone()]);
             parts.all(|part| self.holders(&part).is_empty())

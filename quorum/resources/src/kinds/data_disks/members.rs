@@ -8,6 +8,7 @@ use quorum_core::resource::internal::{
     Disk, Mismatch, Record, Resolution, Source, Traits, records_of,
 };
 use quorum_core::views::Views;
+use quorum_host::btrfs::mounted_with;
 use quorum_host::mounts::Table;
 use quorum_host::stack::Block;
 use scsi::disk::{Usage, UsageKind};
@@ -194,7 +195,7 @@ impl Members {
         match source {
             Source::Array(..) | Source::Pool(_) => true,
             Source::VolumeGroup(_) => new.any(|disk| !is_unused(disk)),
-            Source::Device(name) if btrfs::mounted_with(name).is_some() => true,
+            Source::Device(name) if mounted_with(name).is_some() => true,
             Source::Device(_) | Source::Listed(_) | Source::Guest(_) | Source::Crypt(..) => {
                 new.all(|disk| self.resolution.stacked.contains(&disk.wwid))
             }
@@ -270,7 +271,7 @@ pub fn guest_fingerprint(place: &Place) -> Option<Vec<String>> {
 #[must_use]
 pub fn source_fingerprint(source: &Source) -> Vec<String> {
     match source {
-        Source::Device(name) => btrfs::mounted_with(name)
+        Source::Device(name) => mounted_with(name)
             .iter()
             .flatten()
             .map(Block::kernel_name)

@@ -2,11 +2,13 @@
 
 use super::stack::block_of;
 use super::{Store, run};
+use crate::kinds::standby::tool;
 use crate::kinds::{Outcome, Trouble};
 use quorum_core::resource::internal::Disk;
 use quorum_host::stack::Block;
 use scsi::disk::internal::{PathState, kernel_states};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::os::unix::fs::MetadataExt;
 
 /// The paths of each disk, under each of its names. It is valid until the next device event.
@@ -102,22 +104,11 @@ pub fn fail_queued_writes(store: &Store, disks: &[Disk]) -> Outcome {
     let maps = disks
         .iter()
         .filter_map(|disk| block_of(disk).or_else(|| Block::named(&disk.name)));
-    let maps = maps
-        .filter(Block::is_multipath)
-        .map(|map| map.read("dm/name"));
-    let (maps, before) = (BTreeSet::from_iter(maps), store.unqueued_maps());
-    for map in maps.difference(&before) {
-        run("multipathd", &["disablequeueing", "map", map])?;
-        store.set_unqueued(map, true)?;
-    }
-    for map in before.difference(&maps) {
-        if Block::named(&format!("/dev/mapper/{map}")).is_some() {
-            run("multipathd", &["restorequeueing", "map", map])
-                .map_err(|why| Trouble(format!("{map} no longer queues writes: {why}")))?;
-        }
-        store.set_unqueued(map, false)?;
-    }
-    Ok(())
+    let run = |program: &str, arguments: &[&OsStr]| {
+        let done = tool::run_short(tool::command(program).args(arguments));
+        done.map(drop).map_err(|why| why.0)
+    };
+    store.unqueued_maps().set(maps, &run).map_err(Trouble)
 }
 
 #[cfg(test)]

@@ -4,9 +4,9 @@ use crate::kinds::{Outcome, Place, Trouble};
 use quorum_arbiter::host::confined_runtime_dir;
 use quorum_core::resource::Unit;
 use quorum_core::resource::internal::Holdings;
+use quorum_host::multipath::UnqueuedMaps;
 use quorum_host::stack::entries;
 use scsi::internal::files::{create_dirs, write_public};
-use std::collections::BTreeSet;
 use std::fs::{read, remove_file, rename};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
@@ -68,15 +68,8 @@ impl Store {
         self.put(MOUNTED, &name, was_mounted.then_some(assignment.as_bytes()))
     }
 
-    pub(super) fn unqueued_maps(&self) -> BTreeSet<String> {
-        let files = entries(&self.0.join(UNQUEUED));
-        files
-            .filter_map(|path| Some(path.file_name()?.display().to_string()))
-            .collect()
-    }
-
-    pub(super) fn set_unqueued(&self, map: &str, is_unqueued: bool) -> Outcome {
-        self.put(UNQUEUED, map, is_unqueued.then_some(&[]))
+    pub(super) fn unqueued_maps(&self) -> UnqueuedMaps {
+        UnqueuedMaps(self.0.join(UNQUEUED))
     }
 
     fn put(&self, kind: &str, name: &str, bytes: Option<&[u8]>) -> Outcome {

@@ -1,14 +1,13 @@
 //! Detects the file system on a disk, and formats an empty disk.
 
 use super::super::Trouble;
-use super::driver::{self, Driver};
-use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use nix::sys::memfd::{MFdFlags, memfd_create};
-use quorum_arbiter::block::content::{self, WINDOW_BYTES};
 use quorum_arbiter::internal::children::wait_watched;
 use quorum_arbiter::keeper::SpawnedChild;
+use quorum_host::content;
+use quorum_host::driver::{self, Driver};
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, Read, Seek};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -88,7 +87,7 @@ impl Format {
 
     /// Returns the driver for this format, or an error if this node has none.
     pub(super) fn require_driver(self) -> Result<Driver, Trouble> {
-        Driver::best_for(self.info().content)
+        Driver::best_for(self.info().content).map_err(Trouble)
     }
 
     /// Formats the device, which must be empty.
@@ -179,27 +178,11 @@ pub(super) fn ensure_formatted(
             "{name} contains {content}, not {}; check that this is the right disk. Nothing was changed",
             about.word
         ))),
-        Some(_) | None => Driver::best_for(content),
+        Some(_) | None => Driver::best_for(content).map_err(Trouble),
     }
 }
 
 fn detect_contents(device: &Path) -> Result<Vec<&'static str>, Trouble> {
-    read_head_and_tail(device)
-        .map(|(head, tail, bytes)| content::describe_content(&head, &tail, bytes))
+    content::read(device)
         .map_err(|error| Trouble(format!("cannot read {}: {error}", device.display())))
-}
-
-fn read_head_and_tail(device: &Path) -> io::Result<(Vec<u8>, Vec<u8>, u64)> {
-    let mut device = File::open(device)?;
-    // If a process has kept the device open, cached pages may predate another node's writes.
-    posix_fadvise(&device, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)?;
-    let bytes = device.seek(SeekFrom::End(0))?;
-    let window = u64::try_from(WINDOW_BYTES).unwrap_or(u64::MAX).min(bytes);
-    let mut read = |from| {
-        let mut part = Vec::new();
-        device.seek(SeekFrom::Start(from))?;
-        (&mut device).take(window).read_to_end(&mut part)?;
-        io::Result::Ok(part)
-    };
-    Ok((read(0)?, read(bytes - window)?, bytes))
 }

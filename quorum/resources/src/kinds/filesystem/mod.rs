@@ -16,8 +16,8 @@
 //! | `rehearsal` | what a standby checks |
 //! | `key`, `fence`, `opened` | the group's own fence: its key and its reservation |
 //! | `quorum_disk` | the space after the log on the quorum disk |
-//! | `format`, `driver` | detecting contents, formatting an empty disk, choosing a driver |
-//! | `mount` | mounting |
+//! | `format` | formatting an empty disk |
+//! | `mount` | the mount point's state, and mounting through [`quorum_host::mounting`] |
 //! | `unmount`, `users` | unmounting, and the processes that block it |
 //! | `lost_mounts` | shutting down a file system on a lost quorum disk |
 //! | `managed` | which mounts of this host belong to the cluster |
@@ -30,7 +30,6 @@
 //! * a disk with any content is never formatted, nor is any disk after the first mount.
 
 mod declaration;
-pub(super) mod driver;
 pub(super) mod fence;
 mod format;
 mod guard;

@@ -3,15 +3,17 @@
 use super::super::note::Note;
 use super::super::subprocess::{Subprocess, TimeoutAction};
 use super::super::{Outcome, Place, Trouble};
-use super::driver::Driver;
 use super::settings::Settings;
 use crate::kinds::data_disks::btrfs;
 use nix::errno::Errno;
-use quorum_host::conflict;
+use quorum_host::btrfs::are_mounted_together;
+use quorum_host::driver::Driver;
 use quorum_host::in_use;
+use quorum_host::mounting::{MountError, Mounting};
 use quorum_host::mounts::{Mount, Table};
 use quorum_host::pinned::Pinned;
 use quorum_host::stack::Block;
+use quorum_host::tools::describe_failure;
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::fs::OpenOptionsExt;
@@ -68,7 +70,7 @@ fn is_ours(found: &Mount, settings: &Settings, note: &Note) -> bool {
     };
     found.is_of(&settings.disk).unwrap_or_else(is_noted)
         || found.driver == "btrfs"
-            && btrfs::are_mounted_together(&found.source, &settings.disk.to_string_lossy())
+            && are_mounted_together(&found.source, &settings.disk.to_string_lossy())
 }
 
 /// Resolves a path to its form in the mount table. The last component is not followed, because it
@@ -114,8 +116,7 @@ pub(super) fn check_unclaimed(disk: &Path) -> Outcome {
     }
 }
 
-/// Mounts the file system with mount(8), so that all its options work. Mounting replays the
-/// journal.
+/// Creates the mount point if it is missing, and mounts the file system.
 pub(super) fn mount(settings: &Settings, driver: Driver, place: &Place) -> Outcome {
     let (disk, at) = (&settings.disk, &settings.at);
     let at_name = at.display();
@@ -130,53 +131,23 @@ pub(super) fn mount(settings: &Settings, driver: Driver, place: &Place) -> Outco
         // The kernel may know the devices already, and otherwise the mount fails.
         let _checked_next = btrfs::register_devices(&disk.to_string_lossy());
     }
-    let options = settings.options.text();
-    let mut arguments = vec!["-t".as_ref(), driver.name.as_ref()];
-    if !settings.options.is_read_only() {
-        // Without `-w`, mounting a write-protected disk would fall back to read-only instead of
-        // failing.
-        arguments.push("-w".as_ref());
-    }
-    if !options.is_empty() {
-        arguments.extend([OsStr::new("-o"), options.as_ref()]);
-    }
-    let target = match directory.stable_path() {
-        Some(path) => path,
-        None => {
-            if !is_mount_of_busybox() {
-                arguments.push("--no-canonicalize".as_ref());
-            }
-            directory.path_for_child().map_err(failed)?
-        }
+    let mounting = Mounting {
+        device: disk,
+        directory: &directory,
+        driver,
+        run: &|program, arguments| run(program, arguments, place),
     };
-    arguments.extend([disk.as_os_str(), target.as_os_str()]);
-    let Err(refused) = run("mount", &arguments, place) else {
-        return Ok(());
-    };
-    if let Some(why) = conflict::describe(&disk.to_string_lossy()) {
+    let mounted = mounting.mount(&settings.options.text(), settings.options.is_read_only());
+    mounted.map_err(|MountError { refusal, cause }| {
         let disk = disk.display();
-        return Err(Trouble(format!(
-            "cannot mount {disk} on {at_name} ({refused}): {why}"
-        )));
-    }
-    let repaired = driver.repair_command().is_some_and(|[program, option]| {
-        run(program, &[option.as_ref(), disk.as_os_str()], place).is_ok()
-    });
-    if repaired && run("mount", &arguments, place).is_ok() {
-        return Ok(());
-    }
-    Err(Trouble(format!(
-        "cannot mount {} on {at_name}: {refused}. See the kernel log (`dmesg`) for \
-         details. If the file system is damaged, stop the group and run fsck",
-        disk.display()
-    )))
-}
-
-/// BusyBox never resolves the mount point, and would pass a long option on to the file system.
-fn is_mount_of_busybox() -> bool {
-    let program = crate::check_program::locate("mount").ok();
-    let program = program.and_then(|path| path.canonicalize().ok());
-    program.is_some_and(|path| path.ends_with("busybox"))
+        Trouble(match cause {
+            Some(why) => format!("cannot mount {disk} on {at_name} ({refusal}): {why}"),
+            None => format!(
+                "cannot mount {disk} on {at_name}: {refusal}. See the kernel log (`dmesg`) for \
+                 details. If the file system is damaged, stop the group and run fsck"
+            ),
+        })
+    })
 }
 
 /// Runs a program that prints nothing on success. Returns its error message on failure.
@@ -189,10 +160,5 @@ fn run(program: &str, arguments: &[&OsStr], place: &Place) -> Result<(), String>
     if ended.status == 0 {
         return Ok(());
     }
-    let mut lines = ended.errors.lines().map(str::trim);
-    let message = lines.find(|line| !line.is_empty());
-    // For example "mount: /srv/web: wrong fs type, bad option, …".
-    let message = message.map(|line| line.rsplit_once(": ").map_or(line, |(_, why)| why));
-    let message = message.map(|line| line.trim_end_matches('.').to_owned());
-    Err(message.unwrap_or_else(|| format!("{program} exited with status {}", ended.status)))
+    Err(describe_failure(program, ended.status, &ended.errors))
 }

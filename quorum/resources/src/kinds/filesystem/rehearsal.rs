@@ -1,12 +1,12 @@
 //! What a mount needs on a standby, apart from its disks.
 
-use super::driver::Driver;
 use super::quorum_disk::QuorumDisk;
 use super::settings::Location;
 use super::{COMMAND_TIMEOUT, FileSystem, mount};
 use crate::kinds::rehearsal::{Rehearsal, require_tool};
 use crate::kinds::{Outcome, Trouble};
 use quorum_arbiter::internal::advice::unmount_caution;
+use quorum_host::driver::Driver;
 
 pub(super) fn rehearse(of: &Rehearsal<'_>) -> Outcome {
     let resource = FileSystem::new(of.place.clone())?;
@@ -50,5 +50,8 @@ pub(super) fn rehearse(of: &Rehearsal<'_>) -> Outcome {
 
 /// Checks that this node can mount what another one has mounted with the driver `name`.
 pub(in crate::kinds) fn require_driver(name: &str) -> Outcome {
-    Driver::content_of(name).map_or(Ok(()), |content| Driver::best_for(content).map(drop))
+    let check = |content| Driver::best_for(content)?.require_repair_tool();
+    Driver::content_of(name)
+        .map_or(Ok(()), check)
+        .map_err(Trouble)
 }

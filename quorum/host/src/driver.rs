@@ -1,9 +1,7 @@
-//! Finds the kernel driver or helper program that mounts a file system on this node.
+//! Finds the kernel driver or helper program that mounts a file system on this host.
 
-use super::super::Trouble;
-use super::super::subprocess::SEARCH_PATH;
+use crate::tools::is_installed;
 use std::fs::read_to_string;
-use std::path::Path;
 
 const KERNEL_RELEASE_PATH: &str = "/proc/sys/kernel/osrelease";
 
@@ -31,18 +29,24 @@ const DRIVERS: [(&str, &[Driver]); 7] = [
 
 /// A kernel driver or helper program that mounts a file system.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Driver {
+pub struct Driver {
     /// The type name for mount(8).
-    pub(super) name: &'static str,
+    pub name: &'static str,
     /// Whether this is a daemon that exits on unmount. Otherwise it is a kernel driver, available
     /// from version `since`.
-    is_program: bool,
+    pub(crate) is_program: bool,
     since: (u32, u32),
 }
 
 impl Driver {
+    /// Leaves the choice to mount(8), for a file system that is not in the table.
+    pub const AUTOMATIC: Self = Self::program("auto");
+
     /// Returns the best available driver for the detected disk content `found`.
-    pub(super) fn best_for(found: &str) -> Result<Self, Trouble> {
+    ///
+    /// # Errors
+    /// Fails if this host has none.
+    pub fn best_for(found: &str) -> Result<Self, String> {
         let known = DRIVERS.iter().find(|(content, _)| *content == found);
         let drivers = known.map_or(&[][..], |(_, drivers)| drivers);
         let mut here = drivers.iter().filter(|driver| driver.is_available());
@@ -51,16 +55,30 @@ impl Driver {
             let names: Vec<&str> = in_kernel.map(|driver| driver.name).collect();
             let program = drivers.iter().find(|driver| driver.is_program);
             let next = program.map(|driver| format!("; install the package {}", driver.name));
-            Trouble(format!(
+            format!(
                 "this node cannot mount {found}: its kernel has no {} driver{}",
                 names.join(" or "),
                 next.unwrap_or_default()
-            ))
+            )
         })
     }
 
+    /// Checks that the driver could also mount a file system whose last host has crashed.
+    ///
+    /// # Errors
+    /// Fails if that needs a program which this host lacks.
+    pub fn require_repair_tool(self) -> Result<(), String> {
+        match self.repair_command() {
+            Some([program, _]) if !is_installed(program) => Err(format!(
+                "the {} driver needs {program} after a crash; install the package ntfs-3g",
+                self.name
+            )),
+            Some(_) | None => Ok(()),
+        }
+    }
+
     /// Returns the disk content that the driver with this name mounts.
-    pub(super) fn content_of(name: &str) -> Option<&'static str> {
+    pub fn content_of(name: &str) -> Option<&'static str> {
         let known = DRIVERS
             .iter()
             .find(|(_, all)| all.iter().any(|one| one.name == name));
@@ -113,7 +131,7 @@ impl Driver {
 
     /// Returns the command that repairs the file system after a node crash, or `None` if the driver
     /// recovers automatically.
-    pub(super) fn repair_command(self) -> Option<[&'static str; 2]> {
+    pub(crate) fn repair_command(self) -> Option<[&'static str; 2]> {
         let is_ntfs = self.name.starts_with("ntfs");
         (is_ntfs && !self.is_program).then_some(["ntfsfix", "--clear-dirty"])
     }
@@ -126,13 +144,8 @@ fn parse_kernel_version(release: &str) -> (u32, u32) {
     (number().unwrap_or(0), number().unwrap_or(0))
 }
 
-pub(in crate::kinds) fn is_installed(program: &str) -> bool {
-    let mut directories = SEARCH_PATH.split(':');
-    directories.any(|directory| Path::new(directory).join(program).exists())
-}
-
 /// Returns the first supported file system among the detected contents.
-pub(super) fn first_supported_type(found: &[&'static str]) -> Option<&'static str> {
+pub fn first_supported_type(found: &[&'static str]) -> Option<&'static str> {
     let mut known = DRIVERS.iter().map(|(content, _)| *content);
     known.find(|content| found.contains(content))
 }

@@ -1,0 +1,48 @@
+//! Turns multipath's queueing off at a loss, and on again when the writes are gone.
+
+use super::{Message, Session};
+use crate::arbitrate::queueing;
+use quorum_arbiter::internal::setup::within;
+use std::time::Duration;
+
+/// How long the end of an attempt waits for multipathd.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Session<'_> {
+    /// Fails the writes that are queued for the lost disk, on a separate thread.
+    pub(super) fn fail_queued_writes(&mut self) {
+        let (site, inbox) = (self.site.clone(), self.inbox_tx.clone());
+        self.unqueueing.get_or_insert_with(|| {
+            std::thread::spawn(move || {
+                if let Err(why) = queueing::disable(&site) {
+                    let _loop_is_over = inbox.send(Message::Queueing(format!(
+                        "cannot fail the writes that multipath has queued ({why}); keep the disk \
+                         reserved until this host's paths have returned"
+                    )));
+                }
+            })
+        });
+    }
+
+    /// Restores the queueing that an earlier attempt had to leave off, on a separate thread.
+    pub(super) fn restore_earlier_queueing(&self) {
+        let (site, inbox) = (self.site.clone(), self.inbox_tx.clone());
+        std::thread::spawn(move || {
+            if let Err(why) = queueing::restore(&site) {
+                let _loop_is_over = inbox.send(Message::Queueing(why));
+            }
+        });
+    }
+
+    /// Restores the queueing at the end of an attempt.
+    pub(super) fn restore_queueing(&mut self) {
+        let (site, unqueueing) = (self.site.clone(), self.unqueueing.take());
+        let restore = move || {
+            let _has_reported = unqueueing.map(std::thread::JoinHandle::join);
+            queueing::restore(&site)
+        };
+        if let Some(Err(why)) = within(RESTORE_TIMEOUT, restore) {
+            self.print_remark(&why);
+        }
+    }
+}
