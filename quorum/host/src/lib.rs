@@ -11,6 +11,7 @@ pub mod mount_calls;
 pub mod mounting;
 pub mod mounts;
 pub mod multipath;
+pub mod open_files;
 pub mod pinned;
 pub mod shutdown;
 pub mod stack;

@@ -51,6 +51,7 @@ pub(super) fn create(probe: Probe) -> Option<(World, Hang)> {
             ];
             (single(&lines), on_a("mounts"))
         }
+        Probe::OpenFiles => (single(&[WEB]), on_a("open-files")),
         Probe::Watchdog => (crate::fixtures::watchdog::single_node(), on_a("watchdog")),
         Probe::Power => (
             with_power_device(),

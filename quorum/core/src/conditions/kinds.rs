@@ -189,6 +189,8 @@ kinds! {
             "Every group with unfenced storage has a watchdog or power device, or accepts the lease."
         MountMissing "mount-missing" Takeover Degraded
             "Unfenced storage is mounted on every node that may need it."
+        ExposedWrites "exposed-writes" Takeover Degraded
+            "Groups have declared the network mounts that they write to, and are alone on them."
         GateClosed "gate-closed" Takeover Degraded
             "No node stays cut off from unfenced storage."
     }

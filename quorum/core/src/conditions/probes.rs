@@ -69,6 +69,7 @@ probes! {
     DataPaths "data-paths" DataDiskUnreachable 20 TriedLast "the paths to the data disks"
     HostRules "host-rules" HostRule 60 Unknown "the host's settings for volumes"
     Mounts "mounts" MountMissing 30 TriedLast "the mounts of unfenced storage"
+    OpenFiles "open-files" ExposedWrites 60 Unknown "the writers of network file systems"
     Watchdog "watchdog" WatchdogUnusable 30 TriedLast "the watchdog keeper"
     Power "power" PowerMethod 30 Fails "a power device"
     Monitors "monitors" ResourceFailed 60 TriedLast "the monitors' reports on resources"

@@ -9,6 +9,7 @@ pub(super) mod rehearsal;
 pub(super) use declaration::DECLARATION;
 
 use super::data_disks::mappings::{mappings_of, remove_all, volumes_with_uuid};
+use super::data_disks::mounted::wait_until_unmounted;
 use super::data_disks::scan::Devices;
 use super::data_disks::stack::block_of;
 use super::data_disks::store::holdings_at;
@@ -118,7 +119,10 @@ impl Kind for VolumeGroup {
         Some(self.changes.join(", and ")).filter(|text| !text.is_empty())
     }
 
-    fn stop(&mut self, _report: &mut dyn FnMut(&str)) -> Outcome {
+    fn stop(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
+        if self.note.may_have_added_object() {
+            wait_until_unmounted(&self.volumes(), report)?;
+        }
         // LVM also ends its monitoring of the volumes, but fails without the disks.
         let _checked_next = self.change(&["--activate", "n"]);
         self.clear()

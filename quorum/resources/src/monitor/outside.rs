@@ -180,6 +180,14 @@ impl StartedResource {
         )
     }
 
+    pub(crate) const fn place(&self) -> Option<&crate::kinds::Place> {
+        self.note.place.as_ref()
+    }
+
+    pub(crate) fn processes(&self) -> BTreeSet<Pid> {
+        self.family.members()
+    }
+
     fn silence(&self) -> Outcome {
         descriptors::make_room();
         let place = self.note.place.clone();

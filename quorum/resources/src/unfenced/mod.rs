@@ -10,6 +10,7 @@
 //! | `gate`, `program` | the BPF program that drops packets to those addresses after a deadline |
 //! | `silencing` | what the watchdog keeper asks after the lease has ended |
 //! | `draining` | flushing or discarding the writes of a group that has ended |
+//! | `writers` | who writes to network file systems, compared with what is declared |
 //! | `flush`, `remount`, `sockets` | the kernel's dirty pages and send queues |
 //!
 //! Invariants:
@@ -30,6 +31,7 @@ mod silencing;
 mod sockets;
 #[cfg(test)]
 mod tests;
+mod writers;
 
 pub use draining::{DrainControl, drain_all, drain_storage, is_drained};
 pub use flush::start_flush;
@@ -37,6 +39,7 @@ pub use gate::Gate;
 pub use mounts::{MountChanges, local_paths};
 pub use record::{Locations, Record};
 pub use silencing::silence;
+pub use writers::{ExposedWrites, exposed_writes};
 
 use std::time::Duration;
 

@@ -30,7 +30,7 @@ const PRIVATE_TYPES: [&str; 16] = [
     "rpc_pipefs",
 ];
 /// The types of file system that also count when they are mounted below a group's path.
-const NETWORK_TYPES: [&str; 8] = [
+pub(super) const NETWORK_TYPES: [&str; 8] = [
     "nfs",
     "nfs4",
     "cifs",

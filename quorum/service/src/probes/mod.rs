@@ -9,6 +9,7 @@ pub(crate) mod kinds;
 pub(crate) mod link_health;
 pub(crate) mod missing_mounts;
 pub(crate) mod old_writes;
+pub(crate) mod open_files;
 pub(crate) mod overdue;
 mod standby;
 pub(crate) mod state_directory;

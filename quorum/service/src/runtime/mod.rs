@@ -58,6 +58,7 @@ use crate::probes::initiators::InitiatorCheck;
 use crate::probes::kinds::TypeProbes;
 use crate::probes::link_health::LinkHealth;
 use crate::probes::old_writes::OldWrites;
+use crate::probes::open_files::OpenFiles;
 use crate::probes::overdue::OverdueProbes;
 use crate::queries::check::SelfCheck;
 use crate::queries::pulse::MachineFacts;
@@ -134,6 +135,7 @@ pub struct Service {
     old_writes: Scheduled<OldWrites>,
     initiators: Scheduled<InitiatorCheck>,
     host_rules: Scheduled<HostRules>,
+    open_files: Scheduled<OpenFiles>,
     type_probes: Scheduled<TypeProbes>,
     fault_publisher: Scheduled<FaultPublisher>,
     alarms: Scheduled<AlarmDriver>,

@@ -90,6 +90,7 @@ impl Service {
         timers.run(at, cx, &mut self.old_writes, &self.disks);
         timers.run(at, cx, &mut self.initiators, &self.disks);
         timers.run(at, cx, &mut self.host_rules, ());
+        timers.run(at, cx, &mut self.open_files, ());
         timers.run(at, cx, &mut self.type_probes, ());
         timers.run(at, cx, &mut self.fault_publisher, ());
         let for_gaps = GapSources {

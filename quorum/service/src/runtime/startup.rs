@@ -342,6 +342,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         old_writes: timers.add(crate::probes::old_writes::OldWrites::default()),
         initiators: timers.add(crate::probes::initiators::InitiatorCheck::default()),
         host_rules: timers.add(crate::probes::host_rules::HostRules::default()),
+        open_files: timers.add(crate::probes::open_files::OpenFiles::default()),
         type_probes: timers.add(crate::probes::kinds::TypeProbes::default()),
         onsets: crate::status::onsets::Onsets::default(),
         alarms: timers.add(crate::status::alarms::AlarmDriver::start(

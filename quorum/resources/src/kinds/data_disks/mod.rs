@@ -9,6 +9,7 @@
 //! | `rehearsal`, `geometry` | what a standby checks, such as sizes and partitions |
 //! | `scan` | the devices that can be searched for signatures |
 //! | `mappings` | removing what a group has activated, without its disks |
+//! | `mounted` | file systems that an operator has mounted on those volumes |
 //! | `multipath` | which disks have a path, and failing queued writes |
 //! | `host_rules` | the settings with which a host would activate a volume itself |
 //! | `initiators` | the names under which the kernel reaches disks |
@@ -23,6 +24,7 @@ mod luks;
 pub(super) mod mappings;
 mod md;
 pub(super) mod members;
+pub(super) mod mounted;
 mod multipath;
 mod names;
 pub(super) mod rehearsal;

@@ -42,6 +42,8 @@ mod systemd;
 mod timer;
 mod watch;
 
+pub(crate) use name::service_processes;
+
 pub use adopt::detect_delegation;
 pub use adopt::{adopt, exists, is_enabled, release};
 pub(super) use declaration::{DECLARATION, TIMER_DECLARATION};

@@ -104,6 +104,13 @@ pub(super) fn cgroup(service: &str) -> Option<Cgroup> {
     search_slices(root.directory(), service, DEPTH_MAX).map(Cgroup::at)
 }
 
+/// Returns the processes of the service that a resource names.
+pub(crate) fn service_processes(place: &crate::kinds::Place) -> Vec<nix::unistd::Pid> {
+    let typed = place.parameters.get("unit");
+    let service = typed.and_then(|typed| cgroup(&full_service_name(typed).ok()?));
+    service.map_or_else(Vec::new, |service| service.processes())
+}
+
 /// Returns the path at which to create a service's cgroup. systemd removes the cgroup of a service
 /// without processes.
 pub(super) fn cgroup_path(slice: &str, service: &str) -> Option<PathBuf> {

@@ -8,6 +8,7 @@ use quorum_net::hosted::DiskName;
 use quorum_resources::kinds::vm::unfenced_locations;
 use quorum_resources::unfenced::Locations;
 use scsi::iscsi::initiator::Url;
+use std::collections::BTreeMap;
 
 /// Returns the group's locations, if it has any and other nodes would wait for its gate to close.
 pub(super) fn of_group(cx: &Context, name: &str) -> Option<Locations> {
@@ -26,6 +27,16 @@ pub(super) fn of_ungated_groups(cx: &Context) -> Vec<(String, Locations)> {
         .filter(|group| group.fencing_wait.is_none())
         .filter_map(|group| Some((group.name.clone(), collect(cx, group)?)))
         .collect()
+}
+
+/// Returns the locations of each group on this node.
+pub(crate) fn of_own_groups(cx: &Context) -> BTreeMap<String, Locations> {
+    let groups = cx
+        .node
+        .views()
+        .groups_on(cx.node.name_of(cx.me).unwrap_or_default());
+    let located = groups.map(|group| (group.name.clone(), collect(cx, group).unwrap_or_default()));
+    located.collect()
 }
 
 fn collect(cx: &Context, group: &Group) -> Option<Locations> {

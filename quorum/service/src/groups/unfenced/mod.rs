@@ -5,7 +5,7 @@
 
 mod drain;
 mod entry;
-mod locations;
+pub(crate) mod locations;
 
 use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, clock, event_text};

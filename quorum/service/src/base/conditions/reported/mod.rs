@@ -2,6 +2,7 @@
 
 pub(crate) mod contention;
 pub(crate) mod data_path;
+mod exposed_writes;
 pub(crate) mod followed;
 pub(crate) mod host_rule;
 pub(crate) mod late_profile;
@@ -20,6 +21,7 @@ use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
 use quorum_core::internal::{Kind, Probe};
 use quorum_resources::kinds::internal::TypeFault;
+use quorum_resources::unfenced::ExposedWrites;
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// A part of the service that reports faults.
@@ -36,6 +38,7 @@ pub(crate) enum Reporter {
     Delegations,
     FollowedFiles,
     HostRules,
+    OpenFiles,
     DataDisks,
     ResourceTypes,
     Evidence,
@@ -56,6 +59,7 @@ pub(crate) enum NodeFault {
     DataPath(data_path::Fault),
     Stray(stray::Fault),
     HostRule(host_rule::Fault),
+    ExposedWrites(ExposedWrites),
     Teardown(teardown::Fault),
     Overdue(overdue::Fault),
     LateProfile(late_profile::Fault),
@@ -80,6 +84,7 @@ impl NodeFault {
             Self::DataPath(_) => Kind::DataDiskPath,
             Self::Stray(_) => Kind::Stray,
             Self::HostRule(_) => Kind::HostRule,
+            Self::ExposedWrites(_) => Kind::ExposedWrites,
             Self::Teardown(_) => Kind::TeardownFailed,
             Self::ResourceType(fault) => fault.kind(),
             Self::Overdue(fault) => fault.probe.declaration().kind,
@@ -101,6 +106,7 @@ impl NodeFault {
             Self::DataPath(fault) => fault,
             Self::Stray(fault) => fault,
             Self::HostRule(fault) => fault,
+            Self::ExposedWrites(fault) => fault,
             Self::Teardown(fault) => fault,
             Self::ResourceType(fault) => fault,
             Self::Overdue(fault) => fault,
@@ -120,6 +126,7 @@ impl NodeFault {
             Self::DataPath(_) => Probe::DataDisks,
             Self::Stray(_) => Probe::Stray,
             Self::HostRule(_) => Probe::HostRules,
+            Self::ExposedWrites(_) => Probe::OpenFiles,
             Self::Teardown(_) => Probe::DataDisks,
             Self::ResourceType(_) => Probe::Monitors,
             Self::Overdue(fault) => fault.probe,

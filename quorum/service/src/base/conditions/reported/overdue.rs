@@ -62,6 +62,7 @@ impl Describe for Fault {
             Probe::DataPaths => "its paths to the data disks",
             Probe::HostRules => "its settings for volumes",
             Probe::Mounts => "its mounts of unfenced storage",
+            Probe::OpenFiles => "who writes to its network file systems",
             Probe::Watchdog => "its watchdog",
             Probe::Power => "the power devices",
             Probe::Monitors => "its running resources",
@@ -91,6 +92,7 @@ impl Describe for Fault {
                 format!("look for a stalled system disk on {node}")
             }
             Probe::Mounts
+            | Probe::OpenFiles
             | Probe::Power
             | Probe::Copy
             | Probe::FollowedFiles
