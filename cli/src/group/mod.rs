@@ -240,8 +240,8 @@ struct Named {
 struct Start {
     /// The group
     group: String,
-    /// For a replicated group: continue from this node's copy, and lose data that only other copies
-    /// have
+    /// For a replicated group: continue from this node's copy, without the data that only other
+    /// copies have
     #[arg(long, value_name = "NODE")]
     from: Option<String>,
     /// Accept the data loss of --from

@@ -1,7 +1,7 @@
 //! A user-defined replicated resource type in a real cluster.
 
 use crate::fixtures::replicating::{
-    MOCK_MIRROR_SCRIPT, add_replicated_resource, copies, was_program_called,
+    MOCK_MIRROR_SCRIPT, add_replicated_resource, copies, until_left_alone, was_program_called,
 };
 use crate::world::{World, until};
 use serde_json::Value;
@@ -53,6 +53,10 @@ fn a_stale_copy_is_promoted_only_when_an_operator_accepts_the_loss() {
 
     std::fs::remove_file(world.file("cut")).unwrap();
     let _a = world.serve("a");
+    until_left_alone(&world, 0, "--from");
+    run(&["group", "refill", "db", "--on", "a"]).refused(107, "may have writes that b lacks");
+    assert!(!was_program_called(&world, "a follow", ""));
+    run(&["group", "refill", "db", "--on", "a", "--yes"]).done();
     until_copies(["current", "current"]);
     assert!(was_program_called(&world, "a follow", r#""anew":true"#));
     run(&["group", "delete", "db", "--yes"]).done();

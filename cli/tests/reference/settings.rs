@@ -219,6 +219,16 @@ const KEY_DESCRIPTIONS: &[(&str, &str, &str)] = &[
         "none",
     ),
     (
+        "groups/discard_unlogged",
+        "a planned move may empty unlogged tables",
+        "no",
+    ),
+    (
+        "groups/discard_slots",
+        "a planned move may lose replication slots",
+        "no",
+    ),
+    (
         "groups/standby_of",
         "the replicated group whose standbys it runs beside",
         "none",

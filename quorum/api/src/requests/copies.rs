@@ -93,7 +93,7 @@ impl RefillCopy {
     }
 }
 
-/// Starts a replicated group from one copy. Any data that exists only in other copies is lost.
+/// Starts a replicated group from one copy. Other copies with more data wait for a refill.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct StartGroupFrom {
     /// The group.

@@ -91,9 +91,11 @@ impl Validator<'_> {
         let effects = self.start_group(name)?;
         if !yes {
             let loss = data_loss_text(group, node, is_doubted, at_ms);
-            return refused(format!(
-                "{loss} Every other copy will be overwritten with the one on {node}. To confirm, add --yes"
-            ));
+            let others = match self.views().cluster.has_level(Level::SEVEN) {
+                true => "Copies that may have other writes are kept until you refill them",
+                false => "Every other copy may be overwritten",
+            };
+            return refused(format!("{loss} {others}. To confirm, add --yes"));
         }
         Ok(self.choose_copy(effects, group, node, &["accepted"], at_ms))
     }
@@ -183,6 +185,16 @@ impl Validator<'_> {
         Ok(edit.into_effects())
     }
 
+    /// Refuses a planned move that would lose what replication does not carry.
+    pub(super) fn check_move_loses_nothing(
+        &self,
+        group: &Group,
+        to: Option<&str>,
+    ) -> Validated<()> {
+        let loss = self.seen.move_loss(self.views(), group, to);
+        loss.map_or(Ok(()), |why| Err(refuse(code::REFUSED, why)))
+    }
+
     /// Returns the named group if `node` is online and keeps a copy of its data.
     fn group_with_copy_on(&self, name: &str, node: &str) -> Validated<&Group> {
         let group = self.changeable_group(name)?;
@@ -210,7 +222,7 @@ impl Validator<'_> {
     ) -> Vec<Effect> {
         let started = self.database.with(&effects);
         let mut edit = Edit::new(&started);
-        // The operator also gives up the copies that have never been current.
+        // A restore also gives up the copies that have never been current.
         let is_unrecorded = |name: &&String| {
             group.has_copy_on(name) && !group.copies.iter().any(|one| is_recorded(one, name))
         };
@@ -248,7 +260,8 @@ impl Validator<'_> {
         });
         let stale = stale.chain(given_up.iter().map(since_now));
         let is_stale = |one: &Failure| {
-            !current.contains(&one.node) && self.views().nodes.contains_key(&one.node)
+            let is_node = self.views().nodes.contains_key(&one.node);
+            !current.contains(&one.node) && is_node && group.has_copy_on(&one.node)
         };
         let stale: Vec<String> = stale.filter(is_stale).map(|one| one.to_string()).collect();
         if stale.is_empty() {
@@ -278,6 +291,7 @@ impl Validator<'_> {
     /// may reuse the node's name.
     pub(super) fn forget_copies_on(&self, edit: &mut Edit<'_>, node: &str) {
         for group in self.views().groups.values() {
+            forget_former_copies(edit, group, |other| other == node);
             if let Some(record) = group
                 .copies
                 .as_ref()
@@ -329,7 +343,7 @@ impl Validator<'_> {
     }
 
     /// Refuses effects that would make a record of copies wrong. Returns further effects, which
-    /// delete the record of each group that is no longer replicated.
+    /// delete what the records say about copies that the groups no longer have.
     pub(super) fn validate_copy_records(&self, effects: &[Effect], after: &Views) -> Validated {
         let objects = effects.iter().filter_map(|effect| {
             let (Effect::Set(key, _) | Effect::Delete(key)) = effect;
@@ -352,9 +366,26 @@ impl Validator<'_> {
                 for key in Copies::KEYS {
                     edit.delete(group_key(group, key));
                 }
+            } else {
+                forget_former_copies(&mut edit, group, |node| !group.has_copy_on(node));
             }
         }
         Ok(edit.into_effects())
+    }
+}
+
+/// Removes nodes from the lists that allow a copy to be overwritten. If such a node is added again,
+/// its copy may have been used elsewhere.
+fn forget_former_copies(edit: &mut Edit<'_>, group: &Group, is_former: impl Fn(&str) -> bool) {
+    let Some(record) = &group.copies else { return };
+    for (key, all) in [("stale", &record.stale), ("refills", &record.refills)] {
+        let kept = all.iter().filter(|one| !is_former(&one.node));
+        let kept: Vec<String> = kept.map(ToString::to_string).collect();
+        match kept.len() {
+            count if count == all.len() => {}
+            0 => edit.delete(group_key(group, key)),
+            _ => edit.set(group_key(group, key), kept),
+        }
     }
 }
 
@@ -372,6 +403,10 @@ fn write_quorum(edit: &mut Edit<'_>, group: &Group, quorum: Option<&Quorum>) {
 fn check_modes(before: Option<&Group>, group: &Group, views: &Views) -> Validated<()> {
     let (name, modes) = (&group.name, &group.replication);
     let refused = |text: String| Err(refuse(code::REFUSED, text));
+    if group.discards_unlogged || group.discards_slots {
+        let settings = "discard_unlogged or discard_slots";
+        views.cluster.require_level(Level::SEVEN, settings)?;
+    }
     let leader = group.standby_of.as_ref();
     if let Some(leader) =
         leader.filter(|_| before.is_none_or(|one| one.standby_of != group.standby_of))

@@ -201,6 +201,10 @@ impl Validator<'_> {
 
     pub(super) fn pause(&self, name: &str, keep: bool) -> Validated {
         self.node(name)?;
+        let leaves = |group: &&Group| !keep && !group.keeps_running && !group.held;
+        for group in self.groups_on(name).filter(leaves) {
+            self.check_move_loses_nothing(group, None)?;
+        }
         let mut edit = self.edit();
         self.try_all_targets_again(&mut edit, name);
         edit.set(key(&["nodes", name, "paused"]), true);
@@ -256,6 +260,7 @@ impl Validator<'_> {
             let can_return = runs_elsewhere
                 && group.wanted
                 && !group.held
+                && self.check_move_loses_nothing(group, Some(name)).is_ok()
                 && group.migration_copy_node().is_none();
             can_return && group.was_moved_from(name) && !group.is_on_quorum_disk()
         });

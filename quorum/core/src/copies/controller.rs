@@ -147,18 +147,7 @@ impl ReplicaController {
         self.pending = None;
     }
 
-    /// [`Self::decide`] for copies that have no history and cannot start closed.
-    pub fn next(&mut self, duty: &ReplicationContext, looks: &[LocalCopyState]) -> Option<Step> {
-        let plain = |look: &LocalCopyState| {
-            let mut copy = Inspection::new("", look.clone());
-            copy.look.links.retain(|_, _| look.role == Role::Primary);
-            copy
-        };
-        let copies: Vec<Inspection> = looks.iter().map(plain).collect();
-        self.decide(duty, &copies)?.into_step()
-    }
-
-    /// Like [`Self::on_record_reply`], for a request from [`Self::next`].
+    /// Like [`Self::on_record_reply`], for copies that have no history and cannot start closed.
     pub fn answered(&mut self, question: &Question, entry: Option<Position>) -> Vec<Step> {
         let actions = self.on_record_reply(question, entry).into_iter();
         actions.filter_map(Action::into_step).collect()
@@ -245,6 +234,7 @@ fn standby_action(duty: &ReplicationContext, copies: &[Inspection]) -> Option<Ac
         let can_continue = |copy: &Inspection| {
             let both = copy.lineage.as_ref().zip(copy.closed_primary.as_ref());
             (copy.look.role, copy.look.data) == (Role::Apart, Data::Whole)
+                && !copy.is_replaced()
                 && both.is_some_and(|(own, primary)| own.is_prefix_of(primary))
         };
         return copies.iter().position(can_continue).map(Action::Continue);
@@ -254,10 +244,7 @@ fn standby_action(duty: &ReplicationContext, copies: &[Inspection]) -> Option<Ac
     // then it may restore the earlier record of current copies.
     let is_invited = record.at > assignment.at;
     let is_invited = is_invited && copies.iter().all(|copy| copy.closed_primary.is_none());
-    let may_follow = |Inspection { circumstances, .. }: &Inspection| {
-        let mut comparison = circumstances.comparison.iter();
-        !circumstances.is_held && comparison.all(|one| one.is_contained_in(&assignment.node))
-    };
+    let may_follow = |copy: &Inspection| !copy.circumstances.is_held && copy.doubt(duty).is_none();
     let is_invited = is_invited && copies.iter().all(may_follow);
     let is_apart = |Inspection { look, .. }: &Inspection| {
         look.role == Role::Apart || look.data == Data::Failed

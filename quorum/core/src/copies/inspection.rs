@@ -162,7 +162,8 @@ pub enum Action {
 impl Action {
     /// Converts the action to a [`Step`]. Every action that results from plain [`LocalCopyState`]s
     /// can be converted.
-    pub(super) fn into_step(self) -> Option<Step> {
+    #[must_use]
+    pub fn into_step(self) -> Option<Step> {
         Some(match self {
             Self::Record(proposal) => Step::Ask(proposal.question),
             Self::Create(index) => Step::Create(index),

@@ -1,9 +1,11 @@
 //! Further inputs of the replica controller. Not part of the supported API.
 
 pub use super::content::{Comparison, Content, LastRun, LogHistory};
+pub use super::move_losses::MoveLosses;
+pub use super::provenance::{Doubt, Provenance};
 pub use crate::node::yielding::may_lose_partition;
 
-use super::Inspection;
+use super::{Inspection, ReplicationContext};
 use crate::ids::Position;
 use crate::views::Copies;
 use std::collections::BTreeSet;
@@ -11,8 +13,14 @@ use std::collections::BTreeSet;
 /// The part of an [`Inspection`] that only our own drivers provide.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Circumstances {
-    /// What the copies hold. `None` if the record or an operator decides about this copy.
+    /// What the copies hold. `None` if an operator has given this copy up.
     pub comparison: Option<Comparison>,
+    /// The origin of the copy's data, or `None` if the copy is new to the group.
+    pub provenance: Option<Provenance>,
+    /// Whether the copy's type recognises its data as a backup.
+    pub is_backup: bool,
+    /// Another node that is online, and whose copy [is restored](Inspection::is_restored).
+    pub restored_on: Option<String>,
     /// Whether an operator's hold keeps this standby from being started.
     pub is_held: bool,
     /// On a primary that acknowledges nothing alone: the synchronous copies whose nodes are away,
@@ -38,6 +46,15 @@ pub fn set_circumstances(copy: &mut Inspection, circumstances: Circumstances) {
 #[must_use]
 pub const fn first_entry(record: &Copies) -> Option<Position> {
     record.first_at
+}
+
+/// Returns the time of the request to refill the copy on this node, if it is later than the one that
+/// was `done`. A log that was rolled back can have an earlier request.
+#[must_use]
+pub fn pending_refill(duty: &ReplicationContext, done: Option<u64>) -> Option<u64> {
+    let mut all = duty.record.iter().flat_map(|one| &one.refills);
+    let asked = all.find(|one| one.node == duty.me)?.at_ms;
+    (Some(asked) > done).then_some(asked)
 }
 
 /// Returns whether the record calls the copy on `node` current or stale.

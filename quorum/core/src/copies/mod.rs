@@ -23,7 +23,8 @@
 //!   start that never opened restores the earlier record;
 //! * every copy that the record names contains its [`Mark`], and one that does not is not promoted;
 //! * a copy discards data only for an open primary, and only while the record does not name it;
-//! * a copy that the record has never known discards nothing, unless an operator asks for that.
+//! * a copy discards data only if its provenance or a comparison proves that the primary has all
+//!   its acknowledged writes, or if an operator asks for that.
 //!
 //! Under a [`Quorum`](crate::views::Quorum), writes wait for only some of the copies in the record.
 //! Any single standby may therefore lack a write, so enough copies must be compared before one is
@@ -34,6 +35,8 @@ mod controller;
 mod inspection;
 pub mod internal;
 mod lineage;
+mod move_losses;
+mod provenance;
 mod reconcile;
 mod starting;
 
@@ -43,6 +46,7 @@ pub use controller::ReplicaController;
 pub use inspection::{Action, Inspection, Phase, Proposal};
 pub use lineage::{Lineage, MissingMarkReason};
 
+use crate::database::Epochs;
 use crate::ids::Position;
 use crate::views::{Assignment, Copies};
 use minicbor::{Decode, Encode};
@@ -60,6 +64,8 @@ pub struct ReplicationContext {
     pub assignment: Option<Assignment>,
     /// The record of current copies, or `None` before the group's first start.
     pub record: Option<Copies>,
+    /// The history of the log that has this record.
+    pub epochs: Epochs,
     /// Whether the cluster log was recovered after the record of current copies was written.
     pub is_doubted: bool,
     /// An operator has chosen this node's copy, and it has not been promoted since.
@@ -175,7 +181,7 @@ pub struct Question {
     pub current: Vec<String>,
 }
 
-/// An [`Action`] for a driver that uses [`ReplicaController::next`]. A number is the index of a
+/// An [`Action`] for copies that have no history and cannot start closed. A number is the index of a
 /// [`LocalCopyState`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Step {

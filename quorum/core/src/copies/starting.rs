@@ -83,6 +83,7 @@ fn try_plan_promotion(
         let mut stopped = copies.iter().filter(|one| one.look.role != Role::Primary);
         stopped.try_for_each(|one| check_mark(duty, record, one))?;
         check_most_advanced(duty, record, copy)?;
+        check_no_restore(duty, record, copy)?;
     } else {
         let mut all = copies.iter();
         all.try_for_each(|one| check_contains_others(duty, one, copy.waited))?;
@@ -230,6 +231,24 @@ fn check_contains_others(
         "{why} (to keep one copy: qctl group start {} --from NODE --yes)",
         duty.group
     ))
+}
+
+/// Checks that no other current copy was replaced while the group was stopped. The operator then
+/// probably wants that data, and clients must not begin to write to this one.
+fn check_no_restore(
+    duty: &ReplicationContext,
+    record: &Copies,
+    copy: &Inspection,
+) -> Result<(), StartBlocker> {
+    let (group, me) = (&duty.group, &duty.me);
+    let restored = copy.circumstances.restored_on.as_ref();
+    match restored.filter(|node| record.is_current_on(node)) {
+        None => Ok(()),
+        Some(node) => refuse(format!(
+            "the copy on {node} was replaced while the group was stopped (to start from it: qctl \
+             group restore {group} --on {node}; to ignore it: qctl group start {group} --from {me})"
+        )),
+    }
 }
 
 /// Checks that the copy's history includes the point stored in the record of current copies.

@@ -49,7 +49,7 @@ pub struct Standing {
 
 /// The most recent epochs, in order.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Epochs {
+pub struct Epochs {
     starts: Vec<EpochStart>,
     sum: Sum,
 }
@@ -94,6 +94,22 @@ impl Epochs {
 
     pub(super) fn as_slice(&self) -> &[EpochStart] {
         &self.starts
+    }
+
+    /// Returns whether the history up to `end` passes through `standing`.
+    pub(crate) fn includes(&self, standing: Standing, end: Position) -> bool {
+        match self.look_up_position(standing.position, end.place) {
+            Lookup::InEpoch(mark) => mark == standing.mark && standing.position <= end,
+            Lookup::Forgotten => true,
+            Lookup::NotInHistory => standing == Standing::default(),
+        }
+    }
+
+    /// Adds its epoch's identifier to a position of this history, or 0 if that is forgotten.
+    pub(crate) fn standing_of(&self, position: Position) -> Standing {
+        let start = self.starts.iter().rfind(|one| one.number == position.epoch);
+        let mark = start.map_or(0, |start| start.mark);
+        Standing { position, mark }
     }
 
     /// Finds the epoch of `position` in this history, which ends at index `newest`. A position

@@ -32,7 +32,7 @@ mod tree;
 mod value;
 
 pub use encoding::Damaged;
-pub use epochs::{EpochStart, Standing};
+pub use epochs::{EpochStart, Epochs, Standing};
 pub(crate) use key::{HISTORY_ROOT, is_at_or_below};
 pub use key::{Key, ParseKeyError};
 pub(crate) use recount::DigestVerification;
@@ -42,7 +42,6 @@ pub use value::Value;
 
 use crate::ids::{ClusterId, Position};
 use crate::views::{ViewCache, Views};
-use epochs::Epochs;
 use reply_cache::ReplyCache;
 use sum::Sum;
 use tree::Tree;
@@ -162,14 +161,13 @@ impl Database {
     /// not ahead of it.
     #[must_use]
     pub fn includes(&self, standing: Standing) -> bool {
-        match self
-            .epochs
-            .look_up_position(standing.position, self.position.place)
-        {
-            epochs::Lookup::InEpoch(mark) => mark == standing.mark,
-            epochs::Lookup::Forgotten => true,
-            epochs::Lookup::NotInHistory => standing == Standing::default(),
-        }
+        self.epochs.includes(standing, self.position)
+    }
+
+    /// Returns what identifies this database's history.
+    #[must_use]
+    pub const fn epoch_history(&self) -> &Epochs {
+        &self.epochs
     }
 
     /// Returns the value at `key`.

@@ -195,6 +195,7 @@ fn add_node_facts(node: &mut NodeFacts, report: &NodeReport) {
     node.failed_rehearsals
         .clone_from(&report.findings.failed_rehearsals);
     node.slow_changes.clone_from(&report.findings.slow_changes);
+    node.move_losses.clone_from(&report.findings.move_losses);
     node.size = report.size.unwrap_or_default();
     node.predates_guests = report.size.is_none();
 }

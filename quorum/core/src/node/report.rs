@@ -4,6 +4,7 @@
 //! it does not know, so a new field needs only a default, while a new variant needs a new level.
 
 use crate::SharedMap;
+use crate::copies::internal::MoveLosses;
 use crate::guest::Notice;
 use crate::ids::{Incarnation, NodeNumber, Position};
 use crate::placement::Gap;
@@ -70,6 +71,9 @@ pub struct Findings {
     /// The quorum disks that the node holds, and on which its reservation changes time out.
     #[cbor(n(5), default)]
     pub slow_changes: BTreeSet<String>,
+    /// What a move would lose, for each group whose primary is on the node.
+    #[cbor(n(6), default)]
+    pub move_losses: BTreeMap<String, MoveLosses>,
 }
 
 /// A node's state in one network.

@@ -3,6 +3,7 @@
 use super::report::{Findings, NodeReport};
 use super::{Node, Now};
 use crate::compat::pseudo_groups::endpoint_named;
+use crate::copies::internal::MoveLosses;
 use crate::guest::Notice;
 use crate::ids::NodeNumber;
 use crate::placement::{Facts, needed_for};
@@ -18,6 +19,9 @@ pub trait Reporting {
 
     /// Sets what this node can reach and use.
     fn set_findings(&mut self, now: Now, findings: Findings);
+
+    /// Sets [`Findings::move_losses`], which [`Self::set_findings`] leaves unchanged.
+    fn set_move_losses(&mut self, now: Now, losses: BTreeMap<String, MoveLosses>);
 
     /// Sets the groups that cannot run here because something is missing, each with the reason,
     /// and this node's findings about guests.
@@ -48,7 +52,15 @@ impl Reporting for Node {
         self
     }
 
-    fn set_findings(&mut self, now: Now, findings: Findings) {
+    fn set_move_losses(&mut self, now: Now, losses: BTreeMap<String, MoveLosses>) {
+        if self.findings.move_losses != losses {
+            self.findings.move_losses = losses;
+            self.propagate_outputs(now);
+        }
+    }
+
+    fn set_findings(&mut self, now: Now, mut findings: Findings) {
+        findings.move_losses.clone_from(&self.findings.move_losses);
         if self.findings != findings {
             self.findings = findings;
             self.propagate_outputs(now);

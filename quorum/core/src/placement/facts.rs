@@ -5,6 +5,7 @@
 
 use super::{Gap, ObservedGroup};
 use crate::compat::pseudo_groups::notices_in;
+use crate::copies::internal::MoveLosses;
 use crate::guest::Notice;
 use crate::ids::{Incarnation, NodeNumber};
 use crate::node::internal::NodeReport;
@@ -57,6 +58,8 @@ pub struct NodeFacts {
     pub failed_rehearsals: BTreeSet<String>,
     /// The quorum disks that the node holds, and that no other could take in time.
     pub slow_changes: BTreeSet<String>,
+    /// What a move would lose, for each group whose primary is on the node.
+    pub move_losses: BTreeMap<String, MoveLosses>,
 }
 
 /// What is wrong with a node. The planner takes shortcuts for nodes that have the default value.

@@ -299,6 +299,7 @@ impl<'a> Board<'a> {
         } else if let Some(why) = self.obstacle(group, node)
             && !(why == Obstacle::Paused && node.keeps && self.is_enabled(Guard::PauseMayKeep))
             && !self.tolerates(group, &why)
+            && !self.drain_would_lose(group, &why)
             && !self.waits_for_better_instance(group, from, &why)
             && (stops_for_roll
                 || elsewhere().is_some()

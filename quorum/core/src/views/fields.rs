@@ -310,6 +310,8 @@ pub(super) const GROUP_FIELDS: &[Field] = &[
     setting_field("acks", Form::Number(1, 254)),
     setting_field("async", Form::Nodes),
     setting_field("standby_of", Form::Name),
+    setting_field("discard_unlogged", Form::Flag),
+    setting_field("discard_slots", Form::Flag),
     setting_field("instances", Form::Instances),
     setting_field("settle_s", Form::Number(0, SECONDS_PER_DAY)),
     setting_field("drain", Form::Word(&["stop", "keep"])),

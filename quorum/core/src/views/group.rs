@@ -137,6 +137,10 @@ pub struct Group {
     pub replication: super::Replication,
     /// The name of the replicated group on whose standby nodes this group runs.
     pub standby_of: Option<String>,
+    /// Whether a planned move may lose data that a replicated resource writes to no log.
+    pub(crate) discards_unlogged: bool,
+    /// Whether a planned move may lose replication slots.
+    pub(crate) discards_slots: bool,
     /// How many instances the group has, or its parent if it is an instance itself.
     pub instances: Option<Instances>,
     /// Whether the instance keeps running while its node is drained.
@@ -288,6 +292,8 @@ impl Group {
             copies: super::Copies::read(&read)?,
             replication: super::Replication::read(&read)?,
             standby_of: read.text("standby_of")?,
+            discards_unlogged: read.flag("discard_unlogged")?,
+            discards_slots: read.flag("discard_slots")?,
             instances: read.parsed("instances")?,
             clone_numbers: read.text("clone")?,
             keeps_running: read.text("drain")?.as_deref() == Some("keep"),

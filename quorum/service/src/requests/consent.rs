@@ -40,7 +40,7 @@ pub(crate) fn bind(cx: &Context, ask: &mut Ask, verb: &Verb) -> Result<(), Probl
 }
 
 /// Returns the line of a plan that names the state and its token.
-pub(super) fn remark(cx: &Context, ask: &Ask, verb: &Verb) -> Option<String> {
+pub(crate) fn remark(cx: &Context, ask: &Ask, verb: &Verb) -> Option<String> {
     let (token, state) = (token(ask.consent?), Consent::describe(&cx.node, verb)?);
     Some(format!(
         "{state}. To act only in this state, add --if {token}"
@@ -49,7 +49,7 @@ pub(super) fn remark(cx: &Context, ask: &Ask, verb: &Verb) -> Option<String> {
 
 /// Completes the advice to add `--yes` with a [`remark`]. The operator now goes to check something,
 /// and the state can change meanwhile.
-pub(super) fn with_premise(problem: Problem, remark: Option<String>) -> Problem {
+pub(crate) fn with_premise(problem: Problem, remark: Option<String>) -> Problem {
     match remark.filter(|_| problem.message.ends_with("add --yes")) {
         Some(next) => Problem { next, ..problem },
         None => problem,

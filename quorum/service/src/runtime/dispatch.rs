@@ -335,7 +335,11 @@ impl Service {
         if self.copies.needs_newer_report(&self.cx, &verb, since) {
             return self.copies.deferred.push((ask, verb, since));
         }
-        let allowed = self.copies.may_use_copy(&self.cx, &verb);
+        let mut allowed = self.copies.may_use_copy(&self.cx, &verb);
+        if let Some(plan) = self.copies.refill_plan(&self.cx, &verb) {
+            let remark = consent::remark(&self.cx, &ask, &verb);
+            allowed = allowed.and(Err(consent::with_premise(plan, remark)));
+        }
         match allowed.and_then(|()| preflight::preflight_query(&self.cx, &self.copies, &verb)) {
             Ok(Some(query)) => {
                 preflight::start_preflight(&mut self.cx, &mut self.queries, ask, query, verb, goal);

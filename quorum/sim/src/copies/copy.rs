@@ -1,5 +1,6 @@
 //! A model of a resource's copies and of the replication between them.
 
+use quorum_core::copies::internal::Provenance;
 use quorum_core::copies::{Data, Link, LocalCopyState, Role};
 use quorum_core::ids::Position;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,9 @@ pub(super) struct SimulatedCopy {
     /// The writes that were accepted but not yet acknowledged.
     pub(super) pending: Writes,
     pub(super) wants_promotion: bool,
+    pub(super) provenance: Option<Provenance>,
+    /// The time of the last refill request that was carried out.
+    pub(super) refilled: Option<u64>,
 }
 
 impl SimulatedCopy {
@@ -36,6 +40,8 @@ impl SimulatedCopy {
             awaited: BTreeSet::new(),
             pending: Writes::new(),
             wants_promotion: false,
+            provenance: None,
+            refilled: None,
         }
     }
 
@@ -49,6 +55,9 @@ impl SimulatedCopy {
 pub(super) struct Resource {
     pub(super) copies: BTreeMap<String, SimulatedCopy>,
     pub(super) acknowledged: Writes,
+    /// The acknowledged writes that the primary need not have, because an operator chose another
+    /// copy or the log was rolled back. Only a refill may destroy their last copy.
+    pub(super) stranded: Writes,
     /// Whether replication works by log shipping. If so, a standby stays consistent while it
     /// catches up. It lags behind unless the primary's writes wait for it.
     pub(super) ships_log: bool,
@@ -63,6 +72,7 @@ impl Resource {
         Self {
             copies: copies.collect(),
             acknowledged: Writes::new(),
+            stranded: Writes::new(),
             ships_log,
             last: 0,
         }
@@ -180,6 +190,24 @@ impl Resource {
         let pending = std::mem::take(&mut self.copy(node).pending);
         self.acknowledged.extend(pending);
         Some(have)
+    }
+
+    /// Stops expecting the acknowledged writes that the copy on `node` lacks.
+    pub(super) fn strand_writes_missing_on(&mut self, node: &str) {
+        let missing = &self.acknowledged - &self.copies[node].writes;
+        self.acknowledged = &self.acknowledged - &missing;
+        self.stranded.extend(missing);
+    }
+
+    /// Returns whether the copy on `node` is sound, and alone has some acknowledged write.
+    pub(super) fn has_last_copy(&self, node: &str) -> bool {
+        let is_elsewhere = |write: &u32| {
+            let mut others = self.copies.iter().filter(|(name, _)| *name != node);
+            others.any(|(_, copy)| copy.writes.contains(write))
+        };
+        let own = &self.copies[node];
+        let mut all = self.acknowledged.union(&self.stranded);
+        own.data == Data::Whole && all.any(|one| own.writes.contains(one) && !is_elsewhere(one))
     }
 
     pub(super) fn is_complete(&self, node: &str) -> bool {

@@ -29,6 +29,8 @@ pub(super) struct Owner {
     pub(super) clock: Clock,
     /// The replies that wait for the log to become durable.
     pub(super) held: Vec<Answer>,
+    /// The number of owners so far, which tells epochs of the same number apart.
+    owners: u64,
 }
 
 impl Owner {
@@ -41,6 +43,7 @@ impl Owner {
                 minute: 0,
             },
             held: Vec::new(),
+            owners: 0,
         };
         owner.fail_over();
         owner
@@ -50,7 +53,8 @@ impl Owner {
     pub(super) fn fail_over(&mut self) {
         self.newest = self.durable.clone();
         self.held.clear();
-        let (mark, effects) = (self.newest.position().place, Vec::new());
+        self.owners += 1;
+        let (mark, effects) = (self.owners, Vec::new());
         self.append(TransactionPayload::Epoch { mark, effects });
         self.durable = self.newest.clone();
     }

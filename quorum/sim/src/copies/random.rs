@@ -4,7 +4,8 @@
 //! The faults are power losses, cut links between copies, unreachable nodes, expired leases,
 //! restarts of services and resources, failed or replaced disks, and owners that die before their
 //! log entries are durable. Requests and replies may be late, lost, repeated or abandoned.
-//! Operators move, stop and start the group, and accept data loss.
+//! Operators move, stop and start the group, accept data loss, and roll the log back. Only a world
+//! in which they have done the last two, or which loses disks, may need a refill.
 
 use super::owner::GROUP;
 use super::world::{Shape, World};
@@ -35,6 +36,7 @@ pub fn run(seed: u64, shape: Shape) -> Result<Tally, String> {
     let (fault_per_mille, mut faults) = (5 + rng.below(60), 0);
     // Most simulations lose no disks, so that they never need an operator.
     let loses_disks = rng.chance(300);
+    let rolls_back = rng.chance(300);
     for event in 0..FAULT_PHASE_EVENTS {
         let names = world.names();
         let name = &names[pick(&mut rng, names.len())];
@@ -42,6 +44,11 @@ pub fn run(seed: u64, shape: Shape) -> Result<Tally, String> {
         if rng.chance(fault_per_mille) {
             faults += 1;
             inject_fault(&mut world, &mut rng, name, index, loses_disks);
+        } else if rolls_back && rng.chance(8) {
+            match world.saved_log {
+                Some(_) => world.roll_back_log(),
+                None => world.saved_log = Some(world.owner.durable.clone()),
+            }
         } else {
             run_random_step(&mut world, &mut rng, name, index);
         }
@@ -51,7 +58,8 @@ pub fn run(seed: u64, shape: Shape) -> Result<Tally, String> {
             return Err(format!("seed {seed}, event {event}: {broken}"));
         }
     }
-    heal(&mut world).map_err(|why| format!("seed {seed}, after healing: {why}"))?;
+    heal(&mut world, loses_disks || rolls_back)
+        .map_err(|why| format!("seed {seed}, after healing: {why}"))?;
     Ok(Tally {
         writes: world
             .resources
@@ -143,7 +151,7 @@ fn restart_failed_primaries(world: &mut World) {
     }
 }
 
-fn heal(world: &mut World) -> Result<(), String> {
+fn heal(world: &mut World, may_refill: bool) -> Result<(), String> {
     let group = || GROUP.to_owned();
     for name in world.names() {
         world.node(&name).is_cut = false;
@@ -176,6 +184,19 @@ fn heal(world: &mut World) -> Result<(), String> {
         world.settle();
         world.run_operator_command(start_from_request(whole))?;
         world.settle();
+    }
+    for node in world.names() {
+        if may_refill && world.needs_refill(&node) {
+            let (group, yes, at_ms) = (group(), true, world.owner.clock.wall_ms);
+            // The copy may have been made the primary meanwhile.
+            let _is_checked_below = world.run_operator_command(Verb::RefillCopy {
+                group,
+                node,
+                yes,
+                at_ms,
+            });
+            world.settle();
+        }
     }
     match world.violations.pop() {
         Some(broken) => Err(broken),

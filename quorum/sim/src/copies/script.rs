@@ -19,6 +19,7 @@
 //! disk-fails N | new-disk N
 //! owner-dies             the owner dies, losing the entries that are not durable
 //! recover N              an operator recovers the log from N's database
+//! save-log | roll-back   snapshots the log; powers all nodes off and restores that snapshot
 //! qctl NOUN VERB …       an operator's command
 //! ```
 //!
@@ -145,6 +146,8 @@ fn execute(world: &mut World, command: &str, words: &Words) -> Result<Vec<String
         "disk-fails" => world.fail_disk(name, index),
         "new-disk" => world.replace_disks(name),
         "owner-dies" => world.owner.fail_over(),
+        "save-log" => world.saved_log = Some(world.owner.durable.clone()),
+        "roll-back" => world.roll_back_log(),
         "recover" => world.recover(name),
         other => return Err(format!("unknown command {other}").into()),
     }

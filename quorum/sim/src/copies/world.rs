@@ -4,8 +4,11 @@
 use super::copy::{Resource, SimulatedCopy};
 use super::owner::{Answer, GROUP, Owner};
 use quorum_core::change::{NewResource, Setting, Verb};
+use quorum_core::copies::internal::{
+    Circumstances, Comparison, Content, Provenance, pending_refill, set_circumstances,
+};
 use quorum_core::copies::{
-    Data, RemoteDataPresence, ReplicaController, ReplicationContext, Role, Step,
+    Data, Inspection, RemoteDataPresence, ReplicaController, ReplicationContext, Role, Step,
 };
 use quorum_core::database::Database;
 use quorum_core::ids::Position;
@@ -70,6 +73,8 @@ pub(super) struct World {
     /// The most recent accepted data loss that has taken effect. A loss takes effect when the
     /// chosen copy is promoted.
     applied_loss: Option<Position>,
+    /// An earlier state of the log, to which it can be rolled back.
+    pub(super) saved_log: Option<Database>,
     pub(super) promotions: u64,
     pub(super) violations: Vec<String>,
 }
@@ -101,6 +106,7 @@ impl World {
             questions: Vec::new(),
             answers: Vec::new(),
             applied_loss: None,
+            saved_log: None,
             promotions: 0,
             violations: Vec::new(),
         };
@@ -200,8 +206,11 @@ impl World {
     }
 
     pub(super) fn duty(&self, name: &str) -> Option<ReplicationContext> {
-        let node = &self.nodes[name];
-        let views = node.database.views();
+        self.duty_from(name, &self.nodes[name].database)
+    }
+
+    fn duty_from(&self, name: &str, database: &Database) -> Option<ReplicationContext> {
+        let (node, views) = (&self.nodes[name], database.views());
         let group = views.groups.get(GROUP)?;
         let record = group.copies.as_ref();
         let is_present = |(other, node): &(&String, &Node)| {
@@ -212,6 +221,7 @@ impl World {
         name.clone_into(&mut duty.me);
         duty.assignment.clone_from(&group.assignment);
         duty.record.clone_from(&group.copies);
+        duty.epochs.clone_from(database.epoch_history());
         duty.is_doubted = record.is_some_and(|one| one.predates_log_recovery(&views.cluster));
         duty.is_forced = record.is_some_and(|one| one.accepted != node.history);
         duty.is_fresh = node.reach != MemberState::Expired;
@@ -223,9 +233,64 @@ impl World {
     /// Runs one step of a node's replica controller.
     pub(super) fn step(&mut self, name: &str) -> Option<String> {
         let duty = self.duty(name).filter(|_| self.nodes[name].is_on)?;
-        let states: Vec<_> = self.resources.iter().map(|one| one.inspect(name)).collect();
-        let step = self.node(name).steward.next(&duty, &states)?;
+        let copies = self.inspect(name, &duty);
+        let step = self
+            .node(name)
+            .steward
+            .decide(&duty, &copies)?
+            .into_step()?;
         Some(self.execute_step(name, &duty, step))
+    }
+
+    /// Inspects a node's copies, and updates their provenance.
+    fn inspect(&mut self, name: &str, duty: &ReplicationContext) -> Vec<Inspection> {
+        let inspect = |resource: &mut Resource| {
+            let mut inspection = Inspection::new("", resource.inspect(name));
+            let copy = resource.copy(name);
+            // A copy without a history is compared only to find out whether it has data.
+            let is_used = duty.record.is_some() && !copy.writes.is_empty();
+            let own = match is_used && copy.data != Data::Partial {
+                true => Content::Opaque,
+                false => Content::Unused,
+            };
+            let others = BTreeMap::new();
+            let is_given_up = pending_refill(duty, copy.refilled).is_some();
+            let circumstances = Circumstances {
+                comparison: (!is_given_up).then_some(Comparison { own, others }),
+                provenance: copy.provenance,
+                ..Circumstances::default()
+            };
+            set_circumstances(&mut inspection, circumstances);
+            copy.provenance = Provenance::after(duty, &inspection);
+            inspection
+        };
+        self.resources.iter_mut().map(inspect).collect()
+    }
+
+    /// Returns whether the copies on a node wait for an operator's refill.
+    pub(super) fn needs_refill(&mut self, name: &str) -> bool {
+        self.duty(name).is_some_and(|duty| {
+            let copies = self.inspect(name, &duty);
+            copies.iter().any(|copy| copy.doubt(&duty).is_some())
+        })
+    }
+
+    fn follow(&mut self, name: &str, index: usize, duty: &ReplicationContext) -> String {
+        let Assignment { node, at, .. } = duty.assignment.clone().expect("it has one");
+        let resource = &mut self.resources[index];
+        let refill = pending_refill(duty, resource.copies[name].refilled);
+        if refill.is_some() {
+            let given_up = &resource.copies[name].writes;
+            resource.stranded = &resource.stranded - given_up;
+        } else if resource.has_last_copy(name) && resource.copies[&node].data == Data::Whole {
+            let text = format!("{name} overwrites the last copy of an acknowledged write");
+            self.violations.push(text);
+        }
+        resource.follow(name, &node, at);
+        let copy = resource.copy(name);
+        copy.provenance = Some(Provenance::following(duty));
+        copy.refilled = refill.or(copy.refilled);
+        format!("{name} follows {node}")
     }
 
     fn execute_step(&mut self, name: &str, duty: &ReplicationContext, step: Step) -> String {
@@ -250,10 +315,8 @@ impl World {
                 format!("{name} creates the data")
             }
             Step::Follow(index) => {
-                let Assignment { node, at, .. } = duty.assignment.clone().expect("it has one");
-                self.resources[index].follow(name, &node, at);
                 self.node(name).history = accepted;
-                format!("{name} follows {node}")
+                self.follow(name, index, duty)
             }
             Step::Part(index) => {
                 self.resources[index].detach(name);
@@ -289,8 +352,7 @@ impl World {
             for resource in &mut self.resources {
                 let copy = resource.copy(name);
                 copy.data = copy.data.max(Data::Whole);
-                let kept = copy.writes.clone();
-                resource.acknowledged.retain(|write| kept.contains(write));
+                resource.strand_writes_missing_on(name);
             }
         }
         let resource = &mut self.resources[index];
@@ -340,6 +402,14 @@ impl World {
             return Vec::new();
         }
         let steps = node.steward.answered(&answer.question, answer.entry);
+        // The service takes a reply only together with its entry.
+        let logged = self.duty_from(name, &self.owner.durable);
+        if let Some(logged) = logged.filter(|_| answer.entry.is_some()) {
+            for resource in &mut self.resources {
+                let own = &mut resource.copy(name).provenance;
+                *own = own.map(|own| own.with_record(&logged));
+            }
+        }
         let Some(duty) = self.duty(name) else {
             return Vec::new();
         };
@@ -374,6 +444,33 @@ impl World {
         ];
         self.owner.append(TransactionPayload::Change(effects));
         self.flush();
+    }
+
+    /// Powers all nodes off, and returns the log to its saved state.
+    pub(super) fn roll_back_log(&mut self) {
+        let Some(saved) = self.saved_log.take() else {
+            return;
+        };
+        for name in self.names() {
+            self.power_off(&name);
+            self.expire_lease(&name);
+        }
+        self.questions.clear();
+        self.owner.durable = saved;
+        self.owner.fail_over();
+        let record = self.group().and_then(|group| group.copies.clone());
+        let accepted = record.as_ref().and_then(|one| one.accepted);
+        let has_lost_choice = std::mem::replace(&mut self.applied_loss, accepted) != accepted;
+        let current = record.map_or_else(|| self.names(), |one| one.current);
+        for resource in &mut self.resources {
+            // The operator has accepted the loss of these writes, and the log has forgotten that.
+            if has_lost_choice {
+                resource.stranded.clear();
+            }
+            for name in &current {
+                resource.strand_writes_missing_on(name);
+            }
+        }
     }
 
     /// Sends a client write to one resource on a node. Returns the nodes that have the write, if it

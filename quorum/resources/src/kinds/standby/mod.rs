@@ -17,7 +17,7 @@ pub(super) mod tool;
 
 use super::table::declaration_of;
 use super::{Outcome, Place, Trouble};
-use quorum_core::copies::internal::Content;
+use quorum_core::copies::internal::{Content, MoveLosses};
 use quorum_core::copies::{Data, Lineage, Link, Mark};
 use quorum_core::views::Resource;
 use serde::{Deserialize, Serialize};
@@ -189,6 +189,8 @@ pub struct CopyObservation {
     pub acks: Option<usize>,
     /// Why the copy must not count as current, even if the cluster records it as current.
     pub flaw: Option<String>,
+    /// Whether the type recognises the data as a backup.
+    pub is_backup: bool,
     /// What the copy holds if it is whole, or `None` if its type cannot find that out.
     pub content: Option<Content>,
     /// Whether the primary's writes are known to wait for the copies that they should wait for.
@@ -199,6 +201,10 @@ pub struct CopyObservation {
     pub is_unchecked: bool,
     /// Why the copy cannot be filled anew.
     pub refill_obstacle: Option<String>,
+    /// For a primary, what a move would lose.
+    pub move_losses: MoveLosses,
+    /// For a primary that is about to open, what only its predecessor had, as noun phrases.
+    pub lost: Vec<String>,
     /// Problems that make the group unhealthy.
     pub faults: Vec<String>,
     /// Other warnings for the operator.
@@ -220,11 +226,14 @@ impl CopyObservation {
             replayed: BTreeMap::new(),
             acks: None,
             flaw: None,
+            is_backup: false,
             content: None,
             is_wait_in_force: false,
             cannot_serve: Vec::new(),
             is_unchecked: false,
             refill_obstacle: None,
+            move_losses: MoveLosses::default(),
+            lost: Vec::new(),
             faults: Vec::new(),
             warnings: Vec::new(),
             facts: Facts::default(),

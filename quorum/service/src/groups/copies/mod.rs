@@ -15,6 +15,7 @@ mod contents;
 mod documents;
 mod exchange;
 mod fitness;
+mod provenance_file;
 mod refusals;
 mod replica;
 mod report;
@@ -30,17 +31,19 @@ use contents::{Contents, ReportedContent};
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
 use quorum_core::change::Verb;
-use quorum_core::copies::internal::{first_entry, may_lose_partition};
+use quorum_core::copies::internal::{MoveLosses, first_entry, may_lose_partition};
 use quorum_core::copies::{Proposal, RemoteDataPresence, ReplicationContext};
 use quorum_core::ids::{Incarnation, NodeNumber, Position};
 use quorum_core::internal::{ServicePart, ServiceRequests};
 use quorum_core::kinds::TypeFacts;
 use quorum_core::level::Level;
 use quorum_core::node::Answer;
+use quorum_core::node::internal::Reporting;
 use quorum_core::views::{self, Group};
 use quorum_core::{Instant, SharedMap};
 use quorum_resources::kinds::Place;
 use quorum_resources::kinds::standby::{Peer, Site};
+use replica::one_line;
 use report::{Report, Reports};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -204,6 +207,7 @@ impl Replication {
             .clone()
             .filter(|_| is_assigned_here || !cx.node.has_left());
         duty.record.clone_from(&group.copies);
+        duty.epochs = cx.node.copy().database().epoch_history().clone();
         duty.is_doubted = record.is_some_and(|record| record.predates_log_recovery(&views.cluster));
         duty.is_fresh = cx.node.lease().acts(at) || cx.node.has_left();
         let present = peers.iter().filter(|peer| peer.is_present);
@@ -249,9 +253,14 @@ impl Replication {
             let contents = report(peer).map(|report| reported_contents(group, report));
             (peer.name.clone(), contents.unwrap_or_default())
         };
+        let is_restored = |peer: &&Peer| {
+            let is_named = record.is_some_and(|one| one.is_current_on(&peer.name));
+            is_named && peer.is_present && report(peer).is_some_and(|one| one.is_restored)
+        };
         let first = record.and_then(first_entry).unwrap_or(Position::START);
         Some(WorkerInput {
             contents: peers.iter().map(contents).collect(),
+            restored_on: peers.iter().find(is_restored).map(|one| one.name.clone()),
             has_older_primary: leading.is_some_and(|one| one.contents.is_none()),
             incarnation: format!("{} {first}", cx.seat.cluster),
             keys: leading.map(|one| one.keys.clone()).unwrap_or_default(),
@@ -341,6 +350,7 @@ impl Replication {
         number: u64,
         proposal: Proposal,
     ) {
+        let lost = self.report(cx.me, &group).map(|one| one.lost.join(" and "));
         let Some(worker) = self.workers.get_mut(&group) else {
             return;
         };
@@ -357,6 +367,9 @@ impl Replication {
         );
         if !stale.is_empty() {
             reason += &format!(", but no longer on {}", stale.join(", "));
+        }
+        if let Some(lost) = lost.filter(|lost| !lost.is_empty()) {
+            reason += &format!("; the change of its primary has lost {}", one_line(&lost));
         }
         let verb = proposal.into_verb(group, clock().clock.wall_ms);
         let request = cx.new_request(verb, AUTHOR.into(), reason, false, None);
@@ -392,6 +405,10 @@ impl Part for Replication {
             cx.unfit_for_copies = unfit;
             cx.changed |= Topics::FITNESS;
         }
+        let own = self.reports.get(&cx.me).into_iter().flatten();
+        let lossy = own.filter(|(_, one)| one.move_losses != MoveLosses::default());
+        let losses = lossy.map(|(name, one)| (name.clone(), one.move_losses.clone()));
+        cx.node.set_move_losses(clock(), losses.collect());
         self.exchange_reports(cx, at, wait);
         self.resume_changes(cx, wait);
         if !self.workers.is_empty() {

@@ -65,6 +65,27 @@ impl Replication {
         }
     }
 
+    /// Returns the plan of an unconfirmed refill, if the copy may have more than the primary. Only
+    /// the copy's node knows what would be lost.
+    pub(crate) fn refill_plan(&self, cx: &Context, verb: &Verb) -> Option<Problem> {
+        let Verb::RefillCopy {
+            group,
+            node,
+            yes: false,
+            ..
+        } = verb
+        else {
+            return None;
+        };
+        let number = cx.node.views().nodes.get(node)?.number;
+        let stake = self.report(number, group)?.at_stake.as_ref()?;
+        let what = format!(
+            "the copy of {group} on {node} {stake}. It would be discarded, and whatever only it has \
+             would be permanently lost. To confirm, add --yes"
+        );
+        Some(Problem::new(code::REFUSED, what, "save that copy first"))
+    }
+
     /// Rejects a change that would start from a copy that its node reports as incomplete, or that
     /// would overwrite unrelated data.
     pub(crate) fn may_use_copy(&self, cx: &Context, verb: &Verb) -> Result<(), Problem> {

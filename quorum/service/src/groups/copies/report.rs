@@ -1,6 +1,7 @@
 //! The report that a node sends to the other nodes about its copies of replicated data.
 
 use super::contents::Contents;
+use quorum_core::copies::internal::MoveLosses;
 use quorum_resources::kinds::standby::Facts;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -69,6 +70,17 @@ pub(crate) struct Report {
     pub(super) is_unchecked: bool,
     /// Why the copies cannot be filled anew.
     pub(super) refill_obstacle: Option<String>,
+
+    /// Whether a copy was replaced while the group was stopped.
+    pub(super) is_restored: bool,
+    /// What a refill could lose, if the copies wait for one.
+    pub(super) at_stake: Option<String>,
+    /// On a primary: what a move would lose. The owner learns that from the node's findings.
+    #[serde(skip)]
+    pub(super) move_losses: MoveLosses,
+    /// On a primary that is about to open: what only its predecessor had.
+    #[serde(skip)]
+    pub(super) lost: Vec<String>,
 }
 
 /// Passwords, which travel only between the nodes and are never printed.

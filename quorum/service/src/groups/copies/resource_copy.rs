@@ -6,13 +6,15 @@
 //! | `follows_key`, until the next boot | the password of that primary's start |
 //! | `history`, durable | the last accepted loss after which the copy followed or was promoted |
 //! | `refilled`, durable | the last refill request that was carried out |
+//! | `provenance`, durable | the proof that the log accounts for the copy's writes |
 //! | one below `joined`, never removed | the incarnation of the group that the copy belongs to |
 
+use super::provenance_file::ProvenanceFile;
 use super::replica::one_line;
 use super::worker_input::WorkerInput;
 use data_encoding::HEXLOWER;
 use quorum_core::copies::internal::{
-    Circumstances, Comparison, Content, is_recorded, set_circumstances,
+    Circumstances, Comparison, Content, Provenance, pending_refill, set_circumstances,
 };
 use quorum_core::copies::{Data, Inspection, Lineage, LocalCopyState, Phase, Role};
 use quorum_core::ids::Position;
@@ -35,6 +37,7 @@ pub(super) struct ResourceCopy {
     joined_file: PathBuf,
     /// The content of `joined_file`, which is empty once the copy has left its group.
     joined: Option<String>,
+    provenance: ProvenanceFile,
     pub(super) standby: Box<dyn Standby>,
     /// The promotion request that was pending at the last inspection.
     pending_promotion: Option<String>,
@@ -58,6 +61,7 @@ impl ResourceCopy {
         Ok(Self {
             joined: files::read(&joined_file),
             joined_file,
+            provenance: ProvenanceFile::open(state_dir.join("provenance")),
             standby: standby::open(place.clone(), state_dir.clone())?,
             place: place.clone(),
             dir,
@@ -90,24 +94,33 @@ impl ResourceCopy {
         }
     }
 
-    /// Returns what the copy holds. If its type cannot tell, it has data once a group has used it.
-    fn content(&self, observed: &CopyObservation) -> Content {
-        match (observed.data, &observed.content) {
-            (Data::Empty | Data::Partial, _) => Content::Unused,
-            (Data::Whole | Data::Failed, Some(content)) => content.clone(),
-            (_, None) if self.joined.is_some() => Content::Opaque,
-            (_, None) => Content::Unused,
+    /// Brings the provenance up to date with the record of current copies.
+    pub(super) fn learn_record(&mut self, input: &WorkerInput) {
+        let duty = &input.duty;
+        if duty.record.is_none() {
+            return;
+        }
+        // Programs before 0.2.0 noted only the group that a copy belongs to.
+        let inherited = || match self.has_missed_data_loss(input) {
+            true => Provenance::default(),
+            false => Provenance::following(duty),
+        };
+        let has_joined = self.joined.as_ref() == Some(&input.incarnation);
+        if has_joined {
+            let own = self.provenance.get().unwrap_or_else(inherited);
+            self.provenance.set(Some(own.with_record(duty)));
+        } else if duty.is_fresh || duty.record.iter().any(|one| one.is_current_on(&duty.me)) {
+            self.provenance.set(None);
         }
     }
 
     fn circumstances(&self, input: &WorkerInput, observed: &CopyObservation) -> Circumstances {
         let (site, resource) = (&input.site, &self.place.resource);
-        let is_decided = input.duty.record.as_ref().is_some_and(|record| {
-            is_recorded(record, &input.duty.me)
-                || self.joined.as_ref() == Some(&input.incarnation)
-                || self.pending_refill(input).is_some()
-                || input.has_older_primary && self.may_follow_older_primary(input, observed)
-        });
+        let provenance = self.provenance.get();
+        let is_decided = self.pending_refill(input).is_some()
+            || provenance.is_none()
+                && input.has_older_primary
+                && self.may_follow_older_primary(input, observed);
         let others = input.contents.iter();
         let others = others.map(|(node, all)| (node.clone(), all.of(resource)));
         let is_strict = site.is_strict && observed.is_wait_in_force;
@@ -119,9 +132,12 @@ impl ResourceCopy {
         let is_running = observed.is_vouched || TypeFacts::of(&self.place.kind).is_mirrored();
         Circumstances {
             comparison: (!is_decided).then(|| Comparison {
-                own: self.content(observed),
+                own: content(observed),
                 others: others.collect(),
             }),
+            provenance,
+            is_backup: observed.is_backup,
+            restored_on: input.restored_on.clone(),
             is_held: input.is_held && !is_running,
             absent_under_strict: absent.map(|peer| peer.name.clone()).collect(),
             may_lose_partition: input.may_lose_partition,
@@ -155,10 +171,9 @@ impl ResourceCopy {
     }
 
     /// Returns the pending request to replace this copy's data, if any.
-    fn pending_refill(&self, input: &WorkerInput) -> Option<String> {
-        let mut all = input.duty.record.iter().flat_map(|one| &one.refills);
-        let asked = all.find(|one| one.node == input.duty.me)?.at_ms.to_string();
-        (files::read(&self.state_dir.join("refilled")).as_ref() != Some(&asked)).then_some(asked)
+    fn pending_refill(&self, input: &WorkerInput) -> Option<u64> {
+        let done = files::read(&self.state_dir.join("refilled"));
+        pending_refill(&input.duty, done.and_then(|text| text.parse().ok()))
     }
 
     /// Records that the copy now belongs to the group's current history.
@@ -175,7 +190,7 @@ impl ResourceCopy {
     fn record_refill(&self, input: &WorkerInput) -> Outcome {
         let asked = self.pending_refill(input);
         asked.map_or(Ok(()), |asked| {
-            files::put_durably(&self.state_dir.join("refilled"), &asked)
+            files::put_durably(&self.state_dir.join("refilled"), &asked.to_string())
         })
     }
 
@@ -205,6 +220,7 @@ impl ResourceCopy {
         &mut self,
         input: &WorkerInput,
     ) -> Result<(Inspection, CopyObservation), Trouble> {
+        self.learn_record(input);
         let (own, resource) = (input.own_assignment(), &self.place.resource);
         let is_closing = self.standby.starts_closed();
         let request = own
@@ -227,7 +243,7 @@ impl ResourceCopy {
             self.standby.refresh(true)?;
         }
         let mut observed = observed?;
-        observed.content = Some(self.content(&observed));
+        observed.content = Some(content(&observed));
         let is_due = self.pending_refill(input).is_some() && own.is_none();
         let role = match observed.stand {
             Stand::Apart => Role::Apart,
@@ -255,11 +271,12 @@ impl ResourceCopy {
             .collect();
         let is_offered = input.closed_keys.0.contains_key(resource) && !is_due;
         copy.closed_primary = input.lineage(resource).filter(|_| is_offered);
+        set_circumstances(&mut copy, self.circumstances(input, &observed));
+        self.provenance.set(Provenance::after(&input.duty, &copy));
         let is_named = (input.duty.record.iter()).any(|one| one.is_current_on(&input.duty.me));
         if is_named || input.duty.record.is_some() && matches!(role, Role::Follows(Some(_))) {
             self.record_joined(&input.incarnation);
         }
-        set_circumstances(&mut copy, self.circumstances(input, &observed));
         Ok((copy, observed))
     }
 
@@ -383,6 +400,10 @@ impl ResourceCopy {
             is_void: is_due || self.has_missed_restore(input),
             lineage: lineage.as_ref(),
         };
+        if progress.is_some() {
+            self.provenance
+                .set(Some(Provenance::following(&input.duty)));
+        }
         self.record_joined(&input.incarnation);
         let follow = || {
             files::put(&self.dir.join("follows"), &at.to_string())?;
@@ -395,5 +416,13 @@ impl ResourceCopy {
             self.record_refill(input)
         };
         Some(follow())
+    }
+}
+
+/// Returns what a copy holds. If its type cannot tell, it may hold anything.
+fn content(observed: &CopyObservation) -> Content {
+    match observed.data {
+        Data::Empty | Data::Partial => Content::Unused,
+        Data::Whole | Data::Failed => observed.content.clone().unwrap_or(Content::Opaque),
     }
 }

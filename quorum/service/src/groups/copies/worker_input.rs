@@ -33,6 +33,8 @@ pub(super) struct WorkerInput {
     pub(super) answers: BTreeMap<String, (String, BTreeMap<String, String>)>,
     /// What the copies of each other node hold.
     pub(super) contents: BTreeMap<String, Contents>,
+    /// Another online node whose current copy was replaced while the group was stopped.
+    pub(super) restored_on: Option<String>,
     /// Whether the primary runs under a qctl version that does not report its content.
     pub(super) has_older_primary: bool,
     /// Distinguishes this group from earlier ones of the same name, also of another cluster.

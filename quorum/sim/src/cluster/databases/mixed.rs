@@ -206,6 +206,7 @@ impl World {
             let mut state = None;
             self.with_databases(&mut |all| {
                 all.empty_abandoned_copies();
+                all.refill_doubted_copies();
                 state = (!all.is_healthy()).then(|| all.summary());
             });
             let Some(state) = state else { return };

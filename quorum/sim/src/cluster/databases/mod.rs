@@ -10,6 +10,9 @@
 //! * The primary was rolled back, and no current copy with all the writes was reachable during its
 //!   start.
 //!
+//! The last copy of an acknowledged write is overwritten only by a refill or a restore, unless such
+//! an undetectable rollback has lost the write.
+//!
 //! | file | contents |
 //! |---|---|
 //! | `server` | one node's data, server and worker |
@@ -64,6 +67,8 @@ struct Databases<'a> {
 pub(super) struct DatabaseState {
     servers: BTreeMap<u8, Server>,
     acknowledged: BTreeSet<u64>,
+    /// The acknowledged writes that a primary lacks because an operator has chosen it.
+    stranded: BTreeSet<u64>,
     /// The source of unique IDs for writes, starts and workers.
     counter: u64,
     /// Rate of ticks that a service, worker or connection skips, per thousand.
@@ -94,6 +99,7 @@ impl DatabaseState {
         Self {
             servers: servers.collect(),
             acknowledged: BTreeSet::new(),
+            stranded: BTreeSet::new(),
             counter: 1,
             skip_rate: 0,
             closed_vouches: false,
@@ -372,6 +378,37 @@ impl<'a> Databases<'a> {
         }
         let text = format!("{} runs without an acknowledged write", node_name(number));
         self.world.checkers.record_violation(self.world.now, text);
+    }
+
+    /// Checks that a copy which had the writes in `log` was not the last with an acknowledged one.
+    fn check_overwritten(&mut self, number: u8, log: &[u64], has_consent: bool) {
+        let state = &mut *self.state;
+        if has_consent {
+            return state.stranded.retain(|write| !log.contains(write));
+        }
+        let kept = state.servers.values().flat_map(|one| &one.disk.log);
+        let kept = BTreeSet::from_iter(kept);
+        let mut lost = log.iter().filter(|write| !kept.contains(write));
+        if lost.any(|write| state.stranded.contains(write) || state.acknowledged.contains(write)) {
+            let name = node_name(number);
+            let text = format!("{name} overwrites the last copy of an acknowledged write");
+            self.world.checkers.record_violation(self.world.now, text);
+        }
+    }
+
+    /// Requests a refill of each copy that waits for one, as an operator would.
+    fn refill_doubted_copies(&mut self) {
+        for number in self.numbers() {
+            if self.state.servers[&number].doubt.is_some() {
+                self.world.count("operator: refills a copy");
+                self.world.ask_anywhere(Verb::RefillCopy {
+                    group: GROUP.into(),
+                    node: node_name(number),
+                    yes: true,
+                    at_ms: self.world.wall_clock().wall_ms,
+                });
+            }
+        }
     }
 
     /// Returns whether the group's primary is open to clients and every eligible copy is current.

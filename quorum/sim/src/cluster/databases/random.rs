@@ -25,6 +25,8 @@ pub struct DatabaseTally {
     pub failed_starts: u64,
     /// Number of copies that were rolled back.
     pub rollbacks: u64,
+    /// Number of times that an operator asked to start from a certain copy.
+    pub choices: u64,
     /// Number of owners that the cluster has had.
     pub owners: u64,
     /// Number of acknowledged writes whose loss an operator accepted.
@@ -154,6 +156,17 @@ impl Databases<'_> {
                 self.run(Duration::from_secs(1));
                 self.world.ask_anywhere(restore_request(node));
             }
+            21 if rolls_back && rng.chance(500) => {
+                self.world.ask_anywhere(Verb::StopGroup { group });
+                self.run(Duration::from_secs(1));
+                self.state.tally.choices += 1;
+                self.world.ask_anywhere(Verb::StartGroupFrom {
+                    group: GROUP.into(),
+                    node,
+                    yes: true,
+                    at_ms: 0,
+                });
+            }
             _ => self.repair_faults(),
         }
     }
@@ -176,10 +189,17 @@ impl Databases<'_> {
         }
     }
 
+    const fn may_need_operator(&self) -> bool {
+        self.state.tally.rollbacks + self.state.tally.choices > 0
+    }
+
     fn run_until_healthy(&mut self) -> bool {
         for round in 0..240 {
             if round % 80 == 0 {
                 self.repair_faults();
+            }
+            if round % 10 == 9 && self.may_need_operator() {
+                self.refill_doubted_copies();
             }
             self.run(Duration::from_secs(1));
             if self.is_healthy() || self.world.is_broken() {
@@ -189,11 +209,11 @@ impl Databases<'_> {
         false
     }
 
-    /// Repairs all faults. Only a world with rolled-back copies may need operator action.
+    /// Repairs all faults. Only a world with rolled-back or chosen copies may need operator action.
     fn heal(&mut self) {
         self.state.skip_rate = 0;
         repair_all(self.world);
-        if self.run_until_healthy() || self.state.tally.rollbacks == 0 {
+        if self.run_until_healthy() || !self.may_need_operator() {
             return;
         }
         let longest = self

@@ -14,6 +14,7 @@
 //! fails N start|open|never  N's starts fail before the server runs, or after their log entry
 //! slow N                    N's standby stays connected but stores nothing
 //! save N | put-back N [M]   snapshots N's data; restores N's or M's snapshot on N
+//! only-on N [unlogged] [M…] N reports unlogged rows, and a slot that the nodes M cannot take
 //! other N                   gives N a different database
 //! create [KEY=VALUE…]       creates db again, on the data that the nodes have
 //! closed-vouches            breaks the rule that only an open primary vouches for standbys
@@ -22,13 +23,15 @@
 //! ```
 
 use super::server::Disk;
-use super::{DatabaseState, Databases, create_request, start_cluster};
+use super::{DatabaseState, Databases, GROUP, create_request, start_cluster};
 use crate::cluster::World;
 use crate::cluster::initial_log::node_name;
 use crate::typed::{Words, verb};
 use goldenscript::{Command, Context};
 use quorum_core::copies::Phase;
+use quorum_core::copies::internal::MoveLosses;
 use quorum_core::node::Answer;
+use quorum_core::node::internal::Reporting;
 use std::error::Error;
 use std::time::Duration;
 
@@ -145,6 +148,19 @@ fn execute(
             }
             all.world
                 .ask_anywhere(create_request(words.settings.clone()));
+        }
+        "only-on" => {
+            let (unlogged, nodes): (Vec<_>, Vec<_>) =
+                (words.plain.iter().skip(1)).partition(|word| *word == "unlogged");
+            let slot = |node: &String| (node.clone(), "a slot".to_owned());
+            let losses = MoveLosses {
+                unlogged: unlogged.first().map(|_| "unlogged rows".to_owned()),
+                slots: nodes.into_iter().map(slot).collect(),
+            };
+            all.world.with_node(node()?, |node, now| {
+                node.set_move_losses(now, [(GROUP.to_owned(), losses)].into());
+            });
+            all.run(SHORT_WAIT);
         }
         "closed-vouches" => all.state.closed_vouches = true,
         "crash" => all.crash(node()?),

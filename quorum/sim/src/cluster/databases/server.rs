@@ -2,7 +2,7 @@
 
 use super::service::Service;
 use quorum_core::Instant;
-use quorum_core::copies::internal::{Content, LastRun, LogHistory};
+use quorum_core::copies::internal::{Content, Doubt, LastRun, LogHistory, Provenance};
 use quorum_core::copies::{Lineage, Phase};
 use quorum_core::ids::Position;
 use quorum_core::resource::Unit;
@@ -82,8 +82,13 @@ pub(super) struct Server {
     pub(super) saved: Option<Disk>,
     /// The most recent accepted data loss that this copy reflects.
     pub(super) history: Option<Position>,
-    /// The first entry of the group whose primary this copy last followed.
+    pub(super) provenance: Option<Provenance>,
+    /// The first entry of the group to which the provenance belongs.
     pub(super) joined: Option<Position>,
+    /// The time of the last refill request that was carried out.
+    pub(super) refilled: Option<u64>,
+    /// Why the copy waited for a refill at its last inspection.
+    pub(super) doubt: Option<Doubt>,
     /// The boot number of the server's machine.
     pub(super) boot: u64,
     pub(super) run: RunState,

@@ -6,8 +6,8 @@ use super::{Databases, GROUP, RESOURCE};
 use crate::cluster::initial_log::node_name;
 use quorum_core::Instant;
 use quorum_core::copies::internal::{
-    Circumstances, Comparison, Content, first_entry, is_recorded, may_lose_partition,
-    set_circumstances,
+    Circumstances, Comparison, Content, Provenance, first_entry, may_lose_partition,
+    pending_refill, set_circumstances,
 };
 use quorum_core::copies::{
     Action, Data, Inspection, Lineage, Link, LocalCopyState, Phase, Question, RemoteDataPresence,
@@ -45,6 +45,7 @@ struct Report {
     leads: Option<(Position, bool, Lineage)>,
     content: Option<Content>,
     is_following: bool,
+    is_restored: bool,
     asks: Option<QueryId>,
     answers: Option<(QueryId, Option<Lineage>)>,
 }
@@ -88,7 +89,15 @@ impl Databases<'_> {
         duty.is_mark_due = now >= service.recorded_at + MARK_INTERVAL;
         let mut allowed = Vec::new();
         if let Some((ticket, question, since)) = service.asked.take() {
-            match self.world.operators.answers.get(&ticket) {
+            let known = duty.record.as_ref().map(|one| one.at);
+            let is_early = |one: &&Answer| matches!(one, Answer::Done { position, .. } if Some(*position) > known);
+            match self
+                .world
+                .operators
+                .answers
+                .get(&ticket)
+                .filter(|one| !is_early(one))
+            {
                 Some(Answer::Done { position, .. }) => {
                     allowed = service.steward.on_record_reply(&question, Some(*position));
                     service.recorded_at = now;
@@ -98,11 +107,21 @@ impl Databases<'_> {
                 None => service.asked = Some((ticket, question, since)),
             }
         }
+        let server = self.server(number);
+        if let Some(first) = duty.record.as_ref().map(first_entry) {
+            let is_other_group = std::mem::replace(&mut server.joined, first) != first;
+            let own = server.provenance.filter(|_| !is_other_group);
+            server.provenance = own.map(|own| own.with_record(&duty));
+        }
         for action in allowed {
             self.execute_action(number, &duty, action);
         }
         let mut copy = self.inspect(number, &duty);
         set_circumstances(&mut copy, self.circumstances(number, &duty));
+        let server = self.server(number);
+        server.provenance = Provenance::after(&duty, &copy);
+        server.service.report.is_restored = copy.is_restored();
+        server.doubt = copy.doubt(&duty).filter(|_| copy.look.role == Role::Apart);
         if let Some(action) = self.server(number).service.steward.decide(&duty, &[copy]) {
             self.execute_action(number, &duty, action);
         } else if duty.is_fresh && duty.assignment.is_none() {
@@ -133,14 +152,18 @@ impl Databases<'_> {
             let is_away = !duty.present.contains(*name);
             modes.is_strict && !modes.is_asynchronous(name) && (is_away || follows)
         };
-        let mut record = duty.record.iter();
-        let is_decided =
-            record.any(|one| is_recorded(one, &duty.me) || first_entry(one) == server.joined);
+        let is_decided = pending_refill(duty, server.refilled).is_some();
+        let mut reports = server.service.peer_reports.iter();
+        let restored =
+            reports.find(|(of, one)| one.is_restored && duty.present.contains(&node_name(**of)));
         let (own, now) = (server.disk.content(), self.world.local_time(number));
         Circumstances {
             is_held: group.held && server.run == RunState::Off,
             absent_under_strict: others.keys().filter(is_absent).cloned().collect(),
             may_lose_partition: node.iter().any(|node| may_lose_partition(node, now)),
+            provenance: server.provenance,
+            is_backup: false,
+            restored_on: restored.map(|(of, _)| node_name(*of)),
             comparison: (!is_decided).then_some(Comparison { own, others }),
         }
     }
@@ -164,6 +187,7 @@ impl Databases<'_> {
         let mut duty = ReplicationContext::default();
         (duty.me, duty.group) = (me, GROUP.into());
         (duty.assignment, duty.record) = (group.assignment.clone(), group.copies.clone());
+        duty.epochs = node.copy().database().epoch_history().clone();
         duty.is_forced = duty.record.iter().any(|one| one.accepted != server.history);
         duty.is_fresh = node.lease().acts(self.world.local_time(number));
         duty.present = heard
@@ -401,7 +425,14 @@ impl Databases<'_> {
     fn open(&mut self, number: u8, duty: &ReplicationContext) {
         self.note(number, "opens");
         if duty.is_forced {
+            let before = self.state.acknowledged.clone();
             self.state.tally.discarded += self.discard_missing_writes(number);
+            let missing = &before - &self.state.acknowledged;
+            self.state.stranded.extend(missing);
+            // A restore is consent to overwrite the other copies.
+            if duty.record.iter().any(|one| one.restored == one.accepted) {
+                self.state.stranded.clear();
+            }
         }
         let server = self.server(number);
         server.history = duty.record.as_ref().and_then(|one| one.accepted);
@@ -442,13 +473,19 @@ impl Databases<'_> {
         let mut text = "continues";
         if may_give_up {
             text = "follows as it is";
-            if duty.is_forced || !own.is_some_and(|own| own.is_prefix_of(&theirs)) {
-                (server.disk, server.is_vouched) = (copied, false);
+            let refill = pending_refill(duty, server.refilled);
+            server.refilled = refill.or(server.refilled);
+            server.history = duty.record.as_ref().and_then(|one| one.accepted);
+            server.provenance = Some(Provenance::following(duty));
+            let is_void = duty.is_forced || refill.is_some();
+            if is_void || !own.is_some_and(|own| own.is_prefix_of(&theirs)) {
+                server.is_vouched = false;
+                let old = std::mem::replace(&mut server.disk, copied);
+                self.check_overwritten(number, &old.log, refill.is_some());
                 text = "is rewound or copied anew";
             }
-            server.history = duty.record.as_ref().and_then(|one| one.accepted);
         }
-        server.joined = duty.record.as_ref().and_then(first_entry);
+        let server = self.server(number);
         server.disk.starts = theirs.starts;
         server.run = RunState::Standby(Some((source, start, at)));
         self.note(number, text);

@@ -63,6 +63,8 @@ pub enum Fault {
     JobRunning(String),
     /// A program on the node inhibits the reboot. Contains the node's description of it.
     Inhibited(String),
+    /// A move would lose some of a group's data. Contains the description, with the remedy.
+    MoveLoses(String),
 }
 
 impl Fault {
@@ -93,6 +95,7 @@ impl Fault {
             | Self::GroupSettling { .. }
             | Self::JobRunning(_)
             | Self::Inhibited(_)
+            | Self::MoveLoses(_)
             | Self::Check(_) => return None,
         })
     }
@@ -162,7 +165,9 @@ impl fmt::Display for Fault {
                 "{group} must first run for {seconds} s on a node that has had its turn"
             ),
             Self::JobRunning(group) => write!(f, "a timer's job in {group} is running"),
-            Self::Check(Some(why)) | Self::Inhibited(why) => f.write_str(why),
+            Self::Check(Some(why)) | Self::Inhibited(why) | Self::MoveLoses(why) => {
+                f.write_str(why)
+            }
         }
     }
 }

@@ -364,6 +364,8 @@ impl<'a> Board<'a> {
                 let name = self.views.name_to_unhold(group);
                 let is_own_hold = self.views.cluster.held_until_ms.is_none();
                 faults.extend(is_own_hold.then(|| Fault::GroupHeld(name.to_owned())));
+            } else if let Some(loss) = self.move_loss(group, None) {
+                faults.push(Fault::MoveLoses(loss));
             } else if to.is_none() && !self.has_serving_instance(group) {
                 faults.push(Fault::Stranded(group.name.clone()));
             } else if let Some(to) = to.as_ref().and_then(|to| self.views.nodes.get(to))

@@ -201,6 +201,9 @@ impl Replica {
                 // log.
                 return Ok(PAUSE_MIN);
             }
+            for part in &mut self.parts {
+                part.learn_record(&input);
+            }
             for action in actions {
                 self.perform(&input, action)?;
             }
@@ -260,9 +263,11 @@ impl Replica {
     }
 
     /// Takes the reply to the pending proposal, if the reply has arrived. Returns whether the owner
-    /// logged the proposal, and the actions that may now run.
+    /// logged the proposal, and the actions that may now run. A reply waits until the database has
+    /// its entry, which the copies must note before the actions.
     fn take_reply(&mut self) -> Option<(bool, Vec<Action>)> {
-        let answer = self.link.answer.take();
+        let known = self.link.input.duty.record.as_ref().map(|one| one.at);
+        let answer = self.link.answer.take_if(|(_, entry)| *entry <= known);
         let (number, question, since) = self.pending.take()?;
         match answer.filter(|(to, _)| *to == number) {
             Some((_, entry)) => {

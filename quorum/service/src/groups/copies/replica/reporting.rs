@@ -4,7 +4,7 @@ use super::{Replica, one_line};
 use crate::groups::copies::report::Keys;
 use crate::groups::copies::resource_copy::ResourceCopy;
 use crate::groups::copies::worker_input::WorkerInput;
-use quorum_core::copies::internal::{Content, circumstances};
+use quorum_core::copies::internal::{Content, MoveLosses, circumstances};
 use quorum_core::copies::{Data, Inspection, MissingMarkReason, Phase, Role};
 use quorum_resources::kinds::standby::{CopyObservation, gate};
 use std::collections::BTreeMap;
@@ -109,10 +109,14 @@ impl Replica {
         let flaw = observations
             .iter()
             .find_map(|observation| observation.flaw.as_deref());
-        report.flaw = flaw
-            .map(one_line)
+        report.is_restored = copies.iter().any(Inspection::is_restored);
+        let mut waiting = copies.iter().filter(|_| !report.is_foreign);
+        report.at_stake = waiting.find_map(|copy| what_is_at_stake(input, copy));
+        let choice = report.at_stake.as_ref();
+        report.flaw = (choice.map(|stake| describe_choice(input, stake)))
+            .or(flaw.map(one_line))
             .or(lack.map(|lack| format!("the copy {lack}")))
-            .or_else(|| copies.iter().find_map(|copy| why_left_alone(input, copy)));
+            .or_else(|| copies.iter().find_map(|copy| why_held(input, copy)));
         let lines = |of: fn(&CopyObservation) -> &Vec<String>| {
             observations
                 .iter()
@@ -130,6 +134,13 @@ impl Replica {
             .iter()
             .find_map(|one| one.refill_obstacle.clone());
         report.warnings = lines(|observation| &observation.warnings);
+        report.lost = lines(|observation| &observation.lost);
+        report.move_losses = MoveLosses::default();
+        for MoveLosses { unlogged, slots } in observations.iter().map(|one| one.move_losses.clone())
+        {
+            report.move_losses.unlogged = unlogged.or(report.move_losses.unlogged.take());
+            report.move_losses.slots.extend(slots);
+        }
         report.timeline = observations
             .iter()
             .find_map(|observation| observation.timeline);
@@ -153,22 +164,38 @@ impl Replica {
     }
 }
 
-/// Explains why a copy does not follow the open primary, if that needs an operator.
-fn why_left_alone(input: &WorkerInput, copy: &Inspection) -> Option<String> {
+/// Returns the node with the open primary, if the copy does not follow it.
+fn unfollowed_primary<'a>(input: &'a WorkerInput, copy: &Inspection) -> Option<&'a str> {
     let is_apart = copy.look.role == Role::Apart && input.keys.0.contains_key(&copy.resource);
-    let primary = &input.site.primary().filter(|_| is_apart)?.name;
+    Some(&input.site.primary().filter(|_| is_apart)?.name)
+}
+
+fn why_held(input: &WorkerInput, copy: &Inspection) -> Option<String> {
+    unfollowed_primary(input, copy).filter(|_| circumstances(copy).is_held)?;
+    let group = &input.duty.group;
+    Some(format!(
+        "it is not started during a hold; run: qctl group unhold {group}"
+    ))
+}
+
+/// Describes what the copy may have and the primary may lack, if it waits for a refill.
+fn what_is_at_stake(input: &WorkerInput, copy: &Inspection) -> Option<String> {
+    let primary = unfollowed_primary(input, copy)?;
+    let doubt = copy.doubt(&input.duty)?;
+    let both = copy.lineage.as_ref().zip(input.lineage(&copy.resource));
+    let extra = both.and_then(|(own, theirs)| own.position.checked_sub(own.shared_with(&theirs)?));
+    let amount = extra.filter(|bytes| *bytes > 0);
+    let amount = amount.map(|bytes| format!(" ({} kB of log)", bytes.div_ceil(1000)));
+    Some(format!(
+        "may have writes that {primary} lacks{}, because {doubt}",
+        amount.unwrap_or_default()
+    ))
+}
+
+fn describe_choice(input: &WorkerInput, stake: &str) -> String {
     let (group, me) = (&input.duty.group, &input.duty.me);
-    if circumstances(copy).is_held {
-        return Some(format!(
-            "it is not started during a hold; run: qctl group unhold {group}"
-        ));
-    }
-    let comparison = circumstances(copy).comparison.as_ref()?;
-    (!comparison.is_contained_in(primary)).then(|| {
-        format!(
-            "it may have writes that {primary} lacks, and was left unchanged. To discard it: qctl \
-             group refill {group} --on {me} --yes. To keep only this copy, stop {group} and run: \
-             qctl group start {group} --from {me} --yes"
-        )
-    })
+    format!(
+        "it {stake}, and was left unchanged. To discard it: qctl group refill {group} --on {me}. To \
+         use it instead, stop {group} and run: qctl group start {group} --from {me}"
+    )
 }
