@@ -58,6 +58,7 @@ class Lab(Protocol):
     def connect(self, user: str) -> Client: ...
     def lose(self, *nodes: str) -> None: ...
     def bring(self, *nodes: str) -> None: ...
+    def refill(self, node: str) -> None: ...
     def check(self) -> None: ...
     def until(self, what: str, look: Callable[[], T | None], pause: float = ...) -> T: ...
     def expect(self, is_true: object, what: str) -> None: ...
@@ -132,6 +133,30 @@ class Admin:
         self.group("stop")
         for node in self.lab.on:
             self.until_gone(self.path(node, "postmaster.pid"))
+
+    def refill_if_asked(self, node: str) -> None:
+        """For a rollback that shows only if a mark was recorded after the snapshot."""
+
+        def state() -> str | None:
+            copy = self.copy_on(node)
+            if "group refill" in json.dumps(copy):
+                return "waits"
+            return "follows" if copy.get("state") == "current" and "lag_bytes" in copy else None
+
+        if self.lab.until(f"the copy on {node} to follow or to wait", state) == "waits":
+            self.lab.refill(node)
+
+    def ignore_restore(self, node: str, instead: str) -> None:
+        """No node may start the group until the operator has chosen a copy."""
+        self.stop()
+        control = self.path(node, "global/pg_control").read_bytes()
+        said = self.group("start", check=False)
+        self.lab.expect(f"group restore db --on {node}" in said, said)
+        self.stop()
+        self.group("start", "--from", instead, "--yes")
+        self.until_said(node, "was left unchanged")
+        is_kept = self.path(node, "global/pg_control").read_bytes() == control
+        self.lab.expect(is_kept, f"the data on {node} was changed without consent")
 
     def until_gone(self, file: Path) -> None:
         self.lab.until(f"{file} to go", lambda: not file.exists())
@@ -261,9 +286,9 @@ class Findings(Admin):
         self.by_hand(primary, "start")
         self.sql(primary, "SET synchronous_commit = off; SELECT pg_switch_wal(); CHECKPOINT")
         self.by_hand(primary, "stop")
-        self.group("start", check=False)
-        self.lab.expect(self.well()[0] == standby, "a backup was started without `group restore`")
-        return "a backup that nobody announced gave way to the standby"
+        self.ignore_restore(primary, standby)
+        self.lab.refill(primary)
+        return "a backup that nobody announced was neither started nor overwritten"
 
     def restart_by_hand(self, _: Status) -> str:
         primary, _standby = self.well()
@@ -303,8 +328,7 @@ class Findings(Admin):
         self.group("start", check=False)
         self.until_refused("a different data set")
         self.lab.bring(primary)
-        self.lab.until_writes()
-        self.until_said(standby, "was left unchanged")
+        self.ignore_restore(standby, primary)
         refusal = self.group("refill", "--on", standby, "--yes", check=False)
         self.lab.expect("will not be overwritten" in refusal, refusal)
         self.put_back(standby)
@@ -320,6 +344,8 @@ class Findings(Admin):
         self.group("start", check=False)
         self.until_refused("earlier state")
         self.lab.bring(primary)
+        self.ignore_restore(standby, primary)
+        self.lab.refill(standby)
         return "a standby from before an orderly stop was not promoted"
 
     def rolled_back_primary(self, _: Status) -> str:
@@ -330,6 +356,8 @@ class Findings(Admin):
         self.tool(primary, "pg_ctl", "-D", self.lab.data, "-m", "immediate", "stop")
         self.put_back(primary)
         self.group("unhold", check=False)
+        self.lab.until("a failover", lambda: self.copy_on(standby).get("primary"))
+        self.refill_if_asked(primary)
         self.lab.expect(self.well()[0] == standby, "a rolled-back primary has started")
         return "a primary that was rolled back after a crash gave way to its standby"
 
@@ -367,12 +395,55 @@ class Findings(Admin):
         self.lab.expect(is_kept, "a copy was stale during the move")
         return "a move promoted the standby in place, and no copy became stale"
 
+    def expect_move_refused(self, why: str) -> None:
+        primary, standby = self.well()
+
+        def refusal() -> bool:
+            return why in self.group("move", standby, "--dry-run", check=False)
+
+        self.lab.until(f"a move to be refused: {why}", refusal)
+        said = self.lab.qctl(primary, "node", "pause", primary, check=False)
+        self.lab.expect(why in said, said)
+
+    def until_event(self, text: str) -> None:
+        node = min(self.lab.on)
+        self.lab.until(f"the event {text}", lambda: text in self.lab.qctl(node, "events", "db"))
+
     def unlogged(self, _: Status) -> str:
-        self.lab.ask("CREATE UNLOGGED TABLE unlogged AS SELECT 1")
+        self.lab.ask("CREATE UNLOGGED TABLE unlogged (n int PRIMARY KEY, more text)")
+        self.group("move")
+        self.lab.ask("INSERT INTO unlogged VALUES (1)")
         self.group("restart")
-        self.lab.expect(self.lab.ask("TABLE unlogged") == ["1"], "an unlogged table was emptied")
+        self.expect_move_refused("would lose the rows of unlogged tables")
+        self.lab.expect(self.lab.ask("SELECT n FROM unlogged") == ["1"], "an unlogged table was emptied")
+        self.group("set", "discard_unlogged=yes")
+        self.group("move")
+        self.until_event("has lost the rows of unlogged tables")
+        self.group("set", "discard_unlogged=")
         self.lab.ask("DROP TABLE unlogged")
-        return "an unlogged table survived a restart"
+        return "unlogged rows survived a restart, and a move lost them only when that was allowed"
+
+    def own_slots(self, _: Status) -> str:
+        self.lab.ask("SELECT pg_create_logical_replication_slot('feed', 'test_decoding')")
+        self.lab.ask("SELECT pg_create_physical_replication_slot('receiver', true)")
+        self.lab.ask("CREATE TABLE fed AS SELECT generate_series(1, 100)")
+        unread = (
+            "SELECT count(*) FROM pg_logical_slot_peek_changes('feed', NULL, NULL) "
+            "WHERE data LIKE 'table public.fed:%'"
+        )
+        slots = "SELECT count(*) FROM pg_replication_slots"
+        for _move in range(2):
+            primary, standby = self.well()
+            self.group("move", standby)
+            self.lab.expect(self.lab.ask(unread) == ["100"], "a slot has lost changes")
+            self.lab.expect(self.lab.ask(slots) == ["2"], "a slot was lost")
+            self.until_sql(primary, slots, "0")
+        with self.setting("max_replication_slots = 1", self.well()[1]):
+            self.expect_move_refused("too low a max_replication_slots")
+        self.fail_over()
+        self.until_event("has lost the replication slot feed")
+        self.lab.ask("DROP TABLE fed")
+        return "slots moved with their unread changes, and a failover reported their loss"
 
     def limits(self, _: Status) -> str:
         for values in {"25", "26"}, {"60", "61"}:
@@ -452,7 +523,8 @@ class Findings(Admin):
         self.group("restart")
         self.lab.until("the log to be archived later", segment.exists)
         self.until_sql(primary, "SELECT count(*) FROM pg_replication_slots", "0")
-        return "a move waited neither for the archive nor for a logical client, and left no slot"
+        self.lab.ask("SELECT pg_drop_replication_slot('plain')")
+        return "a move waited neither for the archive nor for a logical client, and kept its slot"
 
     def failover_slot(self, _: Status) -> str:
         _primary, standby = self.well()
@@ -470,9 +542,7 @@ class Findings(Admin):
                 == "t"
             )
 
-        self.until_said(standby, "would lose slot kept")
         self.lab.until("the slot on the standby", is_synced)
-        self.lab.until("no warning", lambda: "lose slot" not in json.dumps(self.copy_on(standby)))
         self.well()
         self.group("move", standby)
         self.lab.until_writes()
@@ -503,6 +573,9 @@ class Findings(Admin):
         self.lab.expect(self.lab.ask("SHOW work_mem") == ["77MB"], "ALTER SYSTEM was undone")
         with self.setting("synchronous_commit = off", standby):
             self.until_said(standby, "a failover loses commits")
+        with self.setting("fsync = off", primary):
+            self.until_said(primary, "a power failure can lose commits")
+            self.lab.expect(self.lab.status().get("healthy") is False, "fsync = off is healthy")
         return "the administrator's configuration stayed in force over a refill and a move"
 
     def paused_replay(self, _: Status) -> str:
@@ -560,6 +633,8 @@ class Findings(Admin):
             self.unseen += count - kept
             del self.lab.numbers[kept:count]
         self.lab.bring(*(set(self.lab.nodes) - self.lab.on))
+        if what == "was refused":
+            self.lab.refill(standby)
         return f"a rollback after a power cut, with no other copy online, {what}"
 
     def losses(self) -> list[Round]:
@@ -577,6 +652,7 @@ class Findings(Admin):
             self.no_checkpoints_for_full_standby,
             self.crash,
             self.unlogged,
+            self.own_slots,
             self.lower_limit_on_standby,
             self.limits,
             self.typo,

@@ -157,6 +157,14 @@ class Play:
         self.bring(*(set(self.nodes) - self.on))
         return f"only the stale copy on {others[0]} came back: db {why}"
 
+    def refill(self, node):
+        """Gives up a copy, which has to be waiting for that."""
+        advice = f"qctl group refill db --on {node}"
+        until(f"the copy on {node} to wait for a refill", lambda: advice in json.dumps(self.status()), pause=self.pause)
+        plan = self.qctl(node, "group", "refill", "db", "--on", node, check=False)
+        expect("add --yes" in plan, plan)
+        self.qctl(node, "group", "refill", "db", "--on", node, "--yes")
+
     def move(self, status):
         to = self.roles(status)[1][-1]
         self.qctl(to, "group", "move", "db", to)

@@ -60,6 +60,7 @@ class Unrecorded(Upkeep):
         after = [file.read_bytes() for file in controls]
         self.lab.expect(after == before, "a copy was changed without consent")
         self.group("start", "--from", node, "--yes")
+        self.lab.refill(next(one for one in self.lab.nodes if one != node))
 
     def overtake_standby(self, save: Callable[[str], object]) -> None:
         """An earlier state of b is run by hand until its log is longer than that of a."""
@@ -140,6 +141,7 @@ class Unrecorded(Upkeep):
         self.discarded += len(self.lab.numbers) - kept
         del self.lab.numbers[kept:]
         self.group("start", "--from", "b", "--yes")
+        self.lab.refill("a")
         self.expect_writes_of("b")
         return "a node that was added with newer data kept it, and the operator chose it"
 
@@ -184,8 +186,6 @@ class Unrecorded(Upkeep):
 
     def major_upgrade(self, programs: str) -> str:
         """The recipe in docs/resources/postgresql.md, with pg_upgrade itself."""
-        # Single-user mode gave this table an OID of the system, which pg_upgrade cannot keep.
-        self.lab.ask("DROP TABLE adopted")
         self.delete()
         lab, old = self.lab, ["-b", self.lab.programs, "-d", self.lab.config]
         with self.config("b").open("a") as file:

@@ -6,7 +6,6 @@ use super::copy::DatabaseCopy;
 use super::links::QUERY_TIMEOUT;
 use super::server::{AUTO_CONF_FILE, RunningServer};
 use super::session::refusal_reason;
-use super::slots::FAILOVER_SLOTS_FACT;
 use super::{layout, role, wal};
 use crate::kinds::standby::{CopyObservation, Facts, Site, Stand, files, gate};
 use crate::kinds::{Outcome, Trouble};
@@ -36,6 +35,8 @@ const UNSAFE_SUBSCRIPTIONS_SQL: &str = "SELECT format('in the database %I, run: 
     %I SET (synchronous_commit = on)', datname, subname) \
     FROM pg_subscription JOIN pg_database ON pg_database.oid = subdbid \
     WHERE subenabled AND subsynccommit ~* '^(off|local|false|no|0)$' ORDER BY 1 LIMIT 5;";
+/// The values that turn a setting off, or keep a commit from waiting for a standby.
+const OFF: [&str; 8] = ["off", "of", "false", "f", "no", "n", "0", "local"];
 /// Settings that differ between nodes for good reasons.
 const PER_NODE_SETTINGS: [&str; 6] = [
     "data_directory",
@@ -263,6 +264,8 @@ impl DatabaseCopy {
             &theirs,
             &setup.administrator_rules(&config).unwrap_or_default(),
         );
+        let unflushed = assignment_of(&config, "fsync", &OFF);
+        audit.faults.extend(unflushed.map(power_failure_text));
         if stand == Stand::Primary {
             audit.facts.set("settings", own);
             let sizes = self.cached_control(Some(running))?.control.sizes;
@@ -270,9 +273,6 @@ impl DatabaseCopy {
             audit.facts.set("log_from", oldest.unwrap_or(0).to_string());
             has_changed |= self.reconcile_slots(site, running)?;
             audit.warnings.extend(self.slot_shortage(site));
-            audit
-                .facts
-                .set(FAILOVER_SLOTS_FACT, self.failover_slots(running)?);
             self.examine_durability(running, &config, audit)?;
             // If the configuration files no longer turn `synchronous_commit` off, the server may
             // still need to reload them.
@@ -287,9 +287,6 @@ impl DatabaseCopy {
                 }
             }
         } else if let Some(primary) = site.primary() {
-            audit
-                .warnings
-                .extend(self.missing_slot_warnings(site, running)?);
             has_changed |= self.use_slot(site)?;
             let names = primary.fact(&self.resource, "settings");
             let names = names.map(|theirs| differing_setting_names(&own, theirs));
@@ -372,33 +369,20 @@ impl DatabaseCopy {
         Ok(false)
     }
 
-    /// Reports settings with which an acknowledged commit can be lost.
+    /// Reports a primary's settings with which an acknowledged commit can be lost.
     fn examine_durability(
         &mut self,
         running: &RunningServer,
         config: &Config,
         audit: &mut Audit,
     ) -> Outcome {
-        let is_one_of = |name: &str, values: &[&str]| {
-            let value = config.get(name).map(|value| value.to_lowercase());
-            let value = value.filter(|value| values.contains(&value.as_str()));
-            value.map(|value| format!("{name} = {value}"))
-        };
-        let off = ["off", "false", "no", "0", "local"];
-        let unawaited = is_one_of("synchronous_commit", &off);
+        let unawaited = assignment_of(config, "synchronous_commit", &OFF);
         audit.has_async_commit = unawaited.is_some();
         audit
             .faults
             .extend(unawaited.map(|line| format!("with {line}, a failover loses commits")));
-        let unflushed = [
-            is_one_of("fsync", &off),
-            is_one_of("synchronous_commit", &["remote_write"]),
-        ];
-        for line in unflushed.into_iter().flatten() {
-            audit
-                .warnings
-                .push(format!("with {line}, a power failure can lose commits"));
-        }
+        let written = assignment_of(config, "synchronous_commit", &["remote_write"]);
+        audit.warnings.extend(written.map(power_failure_text));
         for cure in self.query(running, UNSAFE_SUBSCRIPTIONS_SQL)? {
             audit
                 .faults
@@ -433,6 +417,18 @@ impl DatabaseCopy {
             ));
         }
     }
+}
+
+/// Returns the assignment of the setting `name`, if it has one of these values.
+fn assignment_of(config: &Config, name: &str, values: &[&str]) -> Option<String> {
+    let value = config.get(name)?.to_lowercase();
+    values
+        .contains(&&*value)
+        .then(|| format!("{name} = {value}"))
+}
+
+fn power_failure_text(assignment: String) -> String {
+    format!("with {assignment}, a power failure can lose commits")
 }
 
 /// Returns a checksum of each setting and of the access rules, as space-separated `NAME=SUM` pairs.

@@ -13,6 +13,7 @@ use super::session::Session;
 use super::settings::Settings;
 use super::setup::Setup;
 use super::slots;
+use super::unreplicated::Unreplicated;
 use super::wal::Point;
 use crate::kinds::standby::{
     CopyObservation, Progress, Promotion, Site, Source, Stand, Standby, Survey, is_listened_on,
@@ -43,6 +44,7 @@ pub(super) fn new_standby(place: Place, notes: PathBuf) -> Result<Box<dyn Standb
         audit: Audit::default(),
         readiness: Readiness::default(),
         altered: None,
+        unreplicated: Unreplicated::default(),
     }))
 }
 
@@ -137,6 +139,7 @@ pub(super) struct DatabaseCopy {
     pub(super) readiness: Readiness,
     /// The `ALTER SYSTEM` settings at the last check of this node's primary.
     pub(super) altered: Option<String>,
+    pub(super) unreplicated: Unreplicated,
 }
 
 impl DatabaseCopy {
@@ -255,7 +258,8 @@ impl DatabaseCopy {
             }
             Err(Trouble(why)) => sight.flaw = Some(why),
         }
-        if history::is_backup(&self.server) && site.has_record {
+        sight.is_backup = history::is_backup(&self.server);
+        if sight.is_backup && site.has_record {
             sight.flaw = Some("its data was replaced with a backup".into());
         }
         sight
@@ -324,6 +328,7 @@ impl Standby for DatabaseCopy {
         sight.is_unchecked = self.readiness.is_unchecked();
         self.hand_over_log(site, &mut sight);
         self.publish_altered_settings(site, &mut sight);
+        self.observe_unreplicated(site, &mut sight);
         Ok(sight)
     }
 

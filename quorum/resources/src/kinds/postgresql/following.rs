@@ -435,6 +435,7 @@ impl DatabaseCopy {
     /// Records the primary's history in the data directory, and starts streaming from the primary.
     pub(super) fn attach(&mut self, site: &Site, source: &Source<'_>) -> Outcome {
         self.refill().restore_own_files()?;
+        self.drop_installed_slots()?;
         let timeline = source.peer.fact(&self.resource, "timeline");
         let timeline = timeline.and_then(|text| text.parse().ok()).unwrap_or(0);
         match source.lineage {

@@ -55,6 +55,7 @@ impl DatabaseCopy {
         let is_vouched = self
             .running_standby()
             .is_some_and(|one| self.is_vouched(&one));
+        self.take_over_slots(site)?;
         let listed = self.server.config().get("listen_addresses");
         let must_bind = listed.is_some_and(|list| has_floating_address(&list, &site.me.addresses));
         if self
@@ -157,6 +158,7 @@ impl DatabaseCopy {
         let ended = || Trouble("PostgreSQL exited before it accepted clients".into());
         let running = self.server.running().ok_or_else(ended)?;
         files::remove_durably(&self.notes.join(UNOPENED_START_NOTE))?;
+        self.keep_installed_slots()?;
         let setup = self.setup(site);
         setup.set_note("closed", None)?;
         setup.write(&setup.awaited_standbys())?;

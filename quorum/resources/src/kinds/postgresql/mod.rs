@@ -16,6 +16,7 @@
 //! | `audit` | configuration errors, and fallbacks for broken files |
 //! | `readiness`, `layout` | what the databases need from this host, and where their files are |
 //! | `archive`, `slots` | what else must survive a move: unarchived WAL and failover slots |
+//! | `unreplicated` | what the WAL does not carry, which `user_slots` and `unlogged` read |
 //!
 //! Invariants:
 //! * a primary admits no clients and archives nothing until its start is recorded;
@@ -45,6 +46,9 @@ mod session;
 mod settings;
 mod setup;
 mod slots;
+mod unlogged;
+mod unreplicated;
+mod user_slots;
 mod wal;
 
 pub(super) use declaration::DECLARATION;

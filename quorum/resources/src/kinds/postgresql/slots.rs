@@ -19,8 +19,6 @@ use std::path::Path;
 const LIST_SLOTS_SQL: &str = "SELECT slot_name, \
     CASE WHEN active THEN 'active' WHEN wal_status IS NULL THEN 'unused' ELSE 'idle' END, \
     to_jsonb(slots) ->> 'failover' FROM pg_replication_slots AS slots WHERE NOT temporary;";
-/// The key under which a primary publishes the list of its failover slots.
-pub(super) const FAILOVER_SLOTS_FACT: &str = "failover_slots";
 /// The name of both a state file and a published fact. A primary uses them to signal that its
 /// standbys must synchronize failover slots.
 pub(super) const SLOT_SYNC_KEY: &str = "synchronized";
@@ -46,39 +44,6 @@ pub(super) fn is_standby_slot(slot: &Path) -> bool {
 }
 
 impl DatabaseCopy {
-    /// Returns the space-separated names of the failover slots that would survive a promotion.
-    pub(super) fn failover_slots(&mut self, running: &RunningServer) -> Result<String, Trouble> {
-        let rows = self.query(running, LIST_SLOTS_SQL)?;
-        let names = rows
-            .iter()
-            .filter_map(|row| row.strip_suffix("|true")?.split('|').next());
-        Ok(Vec::from_iter(names).join(" "))
-    }
-
-    /// Returns a warning for each of the primary's failover slots that this standby lacks.
-    pub(super) fn missing_slot_warnings(
-        &mut self,
-        site: &Site,
-        running: &RunningServer,
-    ) -> Result<Vec<String>, Trouble> {
-        let theirs = site
-            .primary()
-            .and_then(|one| one.fact(&self.resource, FAILOVER_SLOTS_FACT));
-        let Some(theirs) = theirs.filter(|names| site.is_confirmed && !names.is_empty()) else {
-            return Ok(Vec::new());
-        };
-        let own = self.failover_slots(running)?;
-        let lacking = theirs
-            .split(' ')
-            .filter(|name| !own.split(' ').any(|one| one == *name));
-        let warning = |name| {
-            format!(
-                "a move to this node would lose slot {name} unless the slot's client catches up first"
-            )
-        };
-        Ok(lacking.map(warning).collect())
-    }
-
     /// Creates and drops the slots of a primary's standbys. Returns whether the state files have
     /// changed.
     pub(super) fn reconcile_slots(
@@ -170,7 +135,7 @@ impl DatabaseCopy {
 
     /// Drops the selected replication slots of a stopped primary. With no client to advance them,
     /// the slots would retain WAL.
-    pub(super) fn drop_slots(&self, selects: fn(&Path) -> bool) -> Outcome {
+    pub(super) fn drop_slots(&self, selects: impl Fn(&Path) -> bool) -> Outcome {
         let directory = self.server.file("pg_replslot");
         self.server.as_user(|| {
             for slot in std::fs::read_dir(&directory)
