@@ -37,6 +37,7 @@ pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
     new: Some(super::new),
     hooks: Hooks {
         rehearse: Some(super::rehearsal::rehearse),
+        survey: Some(super::redis::survey),
         standby: Some(|place, notes| super::standby::new_standby(place, &notes)),
         ..Hooks::NONE
     },

@@ -1,7 +1,7 @@
-//! Finds out from its files whether a Redis that is not running has any data.
+//! Finds out from its files whether a Redis keeps its data on disk, and whether it has any.
 
-use crate::kinds::Place;
-use crate::kinds::standby::files;
+use crate::kinds::standby::{Survey, files};
+use crate::kinds::{Place, Trouble};
 use quorum_core::copies::internal::Content;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
@@ -21,14 +21,46 @@ pub(super) fn config_file(place: &Place) -> Option<PathBuf> {
     file.filter(|_| place.kind == "ocf:heartbeat:redis")
 }
 
-/// Returns what the server's files hold, or `None` if its configuration does not locate them.
-pub(super) fn content(config: &Path) -> Option<Content> {
+/// Refuses a new resource whose data would not survive a move.
+pub(super) fn survey(place: &Place) -> Result<Survey, Trouble> {
+    let fault = config_file(place).and_then(|config| persistence_fault(&config));
+    fault.map_or_else(|| Ok(Survey::default()), |why| Err(Trouble(why)))
+}
+
+/// Returns a fault if the server keeps its data only in memory, because the agent restarts a
+/// standby to promote it.
+pub(super) fn persistence_fault(config: &Path) -> Option<String> {
+    is_volatile(&read_with_includes(config)?).then(|| {
+        format!(
+            "Redis would lose all data in a move or a failover: set appendonly yes or a save rule \
+             in {}",
+            config.display()
+        )
+    })
+}
+
+fn is_volatile(text: &str) -> bool {
+    let is_logged = |value: &str| value.eq_ignore_ascii_case("yes");
+    last_value(text, "save") == Some("") && !last_value(text, "appendonly").is_some_and(is_logged)
+}
+
+fn read_with_includes(config: &Path) -> Option<String> {
     let mut text = String::new();
     for line in files::read(config)?.lines() {
         let included = value_of(line, "include").and_then(|file| files::read(Path::new(file)));
         text.extend([included.as_deref().unwrap_or(line), "\n"]);
     }
-    let setting = |name: &str| text.lines().rev().find_map(|line| value_of(line, name));
+    Some(text)
+}
+
+fn last_value<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    text.lines().rev().find_map(|line| value_of(line, name))
+}
+
+/// Returns what the server's files hold, or `None` if its configuration does not locate them.
+pub(super) fn content(config: &Path) -> Option<Content> {
+    let text = read_with_includes(config)?;
+    let setting = |name: &str| last_value(&text, name);
     if setting("include").is_some() {
         // A pattern or a nested file was not read, and may name another directory.
         return Some(Content::Opaque);
@@ -81,4 +113,22 @@ fn skip_string(bytes: &[u8]) -> Option<&[u8]> {
         _ => return None,
     };
     rest.get(length..)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_volatile;
+
+    #[test]
+    fn data_is_volatile_only_without_snapshots_and_without_a_log() {
+        for (config, expected) in [
+            ("dir /data", false),
+            ("save \"\"", true),
+            ("save 60 1\nSAVE ''\nappendonly no", true),
+            ("save \"\"\nsave 60 1", false),
+            ("save \"\"\nappendonly yes", false),
+        ] {
+            assert_eq!(is_volatile(config), expected, "{config}");
+        }
+    }
 }

@@ -88,6 +88,10 @@ impl Instance {
 
 impl Standby for Instance {
     fn inspect(&mut self, site: &Site) -> Result<CopyObservation, Trouble> {
+        let fault = self
+            .redis_config
+            .as_deref()
+            .and_then(redis::persistence_fault);
         if !self.directory.join("promoted").exists() {
             let runs = self.directory.join("primary").exists() && self.is_running()?;
             let score = files::read(&self.directory.join("attribute.score"));
@@ -97,10 +101,13 @@ impl Standby for Instance {
             let mut sight = CopyObservation::new(data, stand);
             let config = self.redis_config.as_deref().filter(|_| !runs);
             sight.content = config.and_then(redis::content);
+            sight.cannot_serve.extend(fault);
             return Ok(sight);
         }
         let (awaited, _) = awaited::read(&self.directory);
         let mut sight = CopyObservation::new(Data::Whole, Stand::Primary);
+        sight.move_losses.unlogged = fault.as_ref().map(|_| "all data of Redis".to_owned());
+        sight.faults.extend(fault);
         sight
             .links
             .extend(awaited.iter().map(|node| (node.clone(), Link::Lost)));
