@@ -1,7 +1,7 @@
 //! `qctl cluster destroy`: destroys a cluster and releases its quorum disk.
 
 use super::deletions::{Deletions, shortened};
-use super::lost_owners::LostOwners;
+use super::lost_owners::{LostOwners, OldWrites};
 use crate::client::host::{Host, QUERY_TIMEOUT};
 use crate::node::service_exit::ServiceExit;
 use qctl_toolkit::common::Context;
@@ -28,7 +28,7 @@ const DESTROY_TIMEOUT: Duration = Duration::from_secs(90);
 Stops every group, releases the quorum disk, and makes every node and witness
 forget the cluster. Data on disks is kept, but all secrets are deleted.
 Every node must be online, or evicted first.
-It names earlier owners that lost the disk and may still have queued writes.
+It refuses while an owner that lost the disk may still have queued writes.
 
 Examples:
   qctl cluster destroy               prints the plan and exits with 107
@@ -42,6 +42,8 @@ pub(super) struct Args {
     /// Print the plan and exit with 0
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
+    #[command(flatten)]
+    old_writes: OldWrites,
     #[command(flatten)]
     host: Host,
 }
@@ -58,7 +60,7 @@ impl Args {
         }
         let lost = LostOwners::find(context, &self.host, &self.host.status()?);
         if self.yes {
-            lost.warn(context);
+            lost.allow_release(context, &self.old_writes)?;
         }
         let deletions = Deletions::find(&self.host)?;
         let report = |destruction| DestroyReport {

@@ -138,7 +138,8 @@ impl Move {
         let (is_current, is_next) = (is("cluster/disk"), is("cluster/next_disk"));
         let mut changed = !is_current;
         if !is_current {
-            LostOwners::find(context, &self.terms.host, &status).warn(context);
+            let lost = LostOwners::find(context, &self.terms.host, &status);
+            lost.allow_release(context, &self.terms.old_writes)?;
         }
         let outcome = |disk, wwid, changed| Moved {
             cluster: status.cluster,

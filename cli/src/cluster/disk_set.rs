@@ -9,6 +9,7 @@ use super::disk::{
     PEER_QUERY_TIMEOUT, create_empty_logs, ensure_visible_to_members, read_membership_record,
     wwid_of,
 };
+use super::lost_owners::{LostOwners, OldWrites};
 use crate::client::host::Host;
 use crate::status::quorum_disks::{display_name, summary, write_disk_lines};
 use qctl_toolkit::common::Context;
@@ -94,6 +95,8 @@ pub(crate) struct Terms {
     /// With --yes, also overwrite a disk of other cluster software, such as SBD or sanlock
     #[arg(long)]
     pub(crate) accept_shared_content: bool,
+    #[command(flatten)]
+    pub(super) old_writes: OldWrites,
     /// A reason to record in the log
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: Option<String>,
@@ -300,7 +303,7 @@ pub(crate) fn change(
             .iter()
             .any(|one| kept().all(|disk| disk.wwid != one.wwid))
         {
-            super::lost_owners::LostOwners::find(context, host, status).warn(context);
+            LostOwners::find(context, host, status).allow_release(context, &terms.old_writes)?;
         }
         let is_new = |disk: &&mut NewDisk| set.list.iter().all(|one| one.wwid != disk.wwid);
         let all = desired.disks.iter_mut().chain(&mut desired.spares);

@@ -6,6 +6,7 @@
 use super::disk_set::current_disk_set;
 use crate::client::host::Host;
 use qctl_toolkit::common::Context;
+use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::log::history::read_terms;
 use qlog::internal::{Beginning, Term};
 use quorum::service::hosted::DiskName;
@@ -13,6 +14,14 @@ use quorum::service::node::Status;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::path::Path;
+
+/// The operator's consent to releasing a disk that an owner has lost.
+#[derive(clap::Args, Debug)]
+pub(super) struct OldWrites {
+    /// Release a quorum disk although an owner that lost it may still have writes queued
+    #[arg(long)]
+    accept_old_writes: bool,
+}
 
 /// A node that has lost the quorum disk to another, and is not online.
 #[derive(PartialEq, Eq, Debug, Serialize, JsonSchema)]
@@ -85,11 +94,23 @@ impl LostOwners {
         ))
     }
 
-    /// Prints the warning, if there is one.
-    pub(super) fn warn(&self, context: &mut Context) {
-        if let Some(warning) = self.warning() {
-            context.output.message(&format!("warning: {warning}"));
+    /// Refuses the release if an owner was lost, unless the operator accepts that. Otherwise prints
+    /// the warning, if there is one.
+    pub(super) fn allow_release(
+        &self,
+        context: &mut Context,
+        consent: &OldWrites,
+    ) -> Result<(), Failure> {
+        let Some(warning) = self.warning() else {
+            return Ok(());
+        };
+        if !self.lost_nodes.is_empty() && !consent.accept_old_writes {
+            let next = "bring that node back; or switch it off, and add --accept-old-writes";
+            let message = format!("nothing was changed: {warning}");
+            return Err(Failure::new(Exit::Unsafe, message, next));
         }
+        context.output.message(&format!("warning: {warning}"));
+        Ok(())
     }
 }
 

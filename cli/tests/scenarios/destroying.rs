@@ -40,7 +40,7 @@ fn a_cluster_is_destroyed_from_any_node_and_its_disk_serves_a_new_one() {
 }
 
 #[test]
-fn an_evicted_owner_that_was_lost_is_named_before_the_disk_is_released() {
+fn an_evicted_owner_that_was_lost_keeps_the_disk_from_being_released() {
     let world = World::cluster(&["a", "b"]);
     let plan = || world.run_line("b", "cluster destroy --dry-run").done();
     assert_eq!(plan()["lost_nodes"], json!([]));
@@ -50,6 +50,11 @@ fn an_evicted_owner_that_was_lost_is_named_before_the_disk_is_released() {
     });
     world.run_line("b", "node evict a --yes").done();
     assert_eq!(plan()["lost_nodes"][0]["node"], 1);
-    let destroyed = world.run_line("b", "cluster destroy --yes").done();
-    assert_eq!(destroyed["lost_nodes"][0]["node"], 1);
+    let next = world.serve_another_disk("next");
+    for line in ["cluster destroy", &format!("cluster disk {}", next.disk)] {
+        let refusal = world.run_line("b", &format!("{line} --yes"));
+        refusal.refused(107, "did not return");
+    }
+    let destroyed = world.run_line("b", "cluster destroy --yes --accept-old-writes");
+    assert_eq!(destroyed.done()["lost_nodes"][0]["node"], 1);
 }
