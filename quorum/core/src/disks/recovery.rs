@@ -1,16 +1,21 @@
 //! Recovers a cluster onto a disk from the contents of one database replica.
 //!
-//! The new log starts with a higher epoch than any that the replica knows. The other nodes
-//! therefore find that their replicas have diverged, and adopt the new history. The log also
-//! records when the disk became the quorum disk. An owner of the previous disk yields when it sees
-//! that record, whatever epoch it has started meanwhile.
+//! The new log starts far above the replica's epoch, so that fencing numbers also exceed those of
+//! the terms that the replica has missed. The other nodes find that their replicas have diverged,
+//! and adopt the new history. The log also records when the disk became the quorum disk. An owner
+//! of the previous disk yields when it sees that record, whatever epoch it has started meanwhile.
 
 use crate::database::{Database, Effect, Transaction, TransactionPayload, Value};
 use crate::ids::{DiskSince, Epoch, NodeNumber, Position};
-use crate::views::{AbsenceMark, Cluster, DiskPlace};
+use crate::level::Level;
+use crate::views::{AbsenceMark, Cluster, DiskPlace, key};
 
 /// Maximum bytes of values per transaction, slightly below a transaction's capacity.
 const BATCH_BYTES_MAX: usize = 160 * 1024;
+
+/// Number of epochs that a recovery skips. Fencing numbers still fit JSON's integers after 80
+/// recoveries. It is a multiple of 16, because the remainder ties an epoch to a claim of the log.
+const SKIPPED_EPOCHS: u64 = 10_000;
 
 /// Builds the first transactions of the new log on `disk` from a replica's `values`, for a recovery
 /// that runs on `node` at `now_ms`.
@@ -25,7 +30,7 @@ pub fn history(
     let Some(cluster) = replica.cluster() else {
         return Vec::new();
     };
-    let epoch: Epoch = replica.position().epoch.next();
+    let epoch = Epoch(replica.position().epoch.0 + SKIPPED_EPOCHS).next();
     let first = Position { epoch, place: 1 };
     // Keep recovery times increasing even if a clock is wrong.
     let before = Cluster::of(replica).map_or(0, |cluster| cluster.disk_since.recovered_ms);
@@ -39,6 +44,12 @@ pub fn history(
         effects.truncate(1);
     }
     effects.extend(since.effects());
+    let origin = key(&["cluster", Cluster::RECOVERED_FROM]);
+    // An older owner would not renew the assignments that the nodes then refuse to start.
+    if replica.views().cluster.has_level(Level::SEVEN) {
+        let position = replica.position().to_string();
+        effects.push(Effect::Set(origin.clone(), position.into()));
+    }
     // A newly admitted node normally waits to contend until an owner records that all nodes know
     // it. Here this node must become the owner itself, so drop its keys `admitted` and `disk`.
     let own_number = Value::Number(node.0.into());
@@ -50,6 +61,7 @@ pub fn history(
         // The replica may predate the end of its roll, which would then reboot nodes again.
         !crate::views::roll::is_roll_key(key)
             && !disk.is_described_by(key)
+            && *key != origin
             && !own_keys.iter().flatten().any(|own| own == key.as_str())
             // Every former owner has stopped or has agreed to the recovery, so none uses a mark.
             && !AbsenceMark::is_stored_in(key)

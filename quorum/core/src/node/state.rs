@@ -26,7 +26,7 @@ pub(super) struct States {
     pub(super) has_others: bool,
     /// The guests reported by nodes but not started by the cluster, as pairs of node and group.
     pub(super) foreign: BTreeSet<(NodeNumber, String)>,
-    /// The reports of a failure or an obstacle, as pairs of node and group.
+    /// The reports of a failure, an obstacle or a stop, as pairs of node and group.
     pub(super) troubled: SharedMap<(NodeNumber, String), ()>,
     pub(super) start_times: StartTimes,
     pub(super) released: ReleasedStates,
@@ -116,9 +116,10 @@ impl States {
     }
 }
 
-/// Returns whether the planner sees a failure or an obstacle for this report.
+/// Returns whether the planner sees a failure, an obstacle or a stop in this report.
 fn is_troubled(report: &GroupReport) -> bool {
-    matches!(report.stage, GroupStage::Failed | GroupStage::Unable)
-        || report.stage == GroupStage::Stopped && report.why.is_some()
-        || report.lacks.is_some()
+    matches!(
+        report.stage,
+        GroupStage::Failed | GroupStage::Unable | GroupStage::Stopped
+    ) || report.lacks.is_some()
 }

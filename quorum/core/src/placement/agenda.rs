@@ -65,7 +65,7 @@ pub(super) fn is_disturbed(views: &Views, seen: &Facts<'_>, name: &str) -> bool 
 }
 
 /// Returns the groups for which an order may be due, by name. `seen` needs no groups, and
-/// `troubled` must include every group whose node reports a failure or an obstacle for it.
+/// `troubled` must include every group whose node reports a failure, an obstacle or a stop.
 ///
 /// While a roll is open, `troubled` must also include the result of [`super::roll_agenda`], and
 /// every assigned group that is not [stable](is_stable) for [`super::longest_wait_for_group`].

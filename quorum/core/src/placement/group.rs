@@ -255,6 +255,15 @@ impl<'a> Board<'a> {
             return self.leave_without(group, present, needed);
         }
         let seen = self.seen.groups.get(name);
+        // A node starts nothing under an assignment from before a recovery, and reports a stop.
+        if Some(present.at) <= self.views.cluster.recovered_from
+            && seen.is_some_and(|seen| seen.stopped == Some(present.at))
+            && self.start_blocker(group).is_none()
+        {
+            let draft = OrderBuilder::for_group(self, group, "placement");
+            let reason = format!("{name} starts again on {from} after a recovery");
+            return self.assign(draft, group, from, AssignmentCause::Start, reason);
+        }
         let failure = seen.and_then(|seen| seen.failed.as_ref());
         let follows_disk = group.is_on_quorum_disk()
             && self.node_with_files(group).is_none()

@@ -14,9 +14,9 @@
 //! * A node runs exactly what its replica assigns to it, and never acts on a command from the
 //!   network.
 //! * Nothing is started or thawed except under a lease whose position the replica has applied.
-//! * A group is reported as stopped only in response to a release that the replica has applied, and
-//!   only when none of its code can run again and nothing remains of a file system that no disk
-//!   fences.
+//! * A group is reported as stopped only in response to a release or a recovery that the replica
+//!   has applied, and only when none of its code can run again and nothing remains of a file system
+//!   that no disk fences.
 //! * A group that runs under an assignment which the replica does not know yet is left alone and
 //!   not reported.
 //! * A group that was stopped by force is terminated while frozen, and does not start on this node
@@ -52,7 +52,7 @@ pub use storage::StorageAccess;
 use crate::Instant;
 use crate::ids::Position;
 use health_checks::HealthChecks;
-use run::{FailureCause, GroupRun};
+use run::{Bars, FailureCause, GroupRun};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -127,6 +127,8 @@ pub struct Runner {
     pub(crate) unfit_readers: BTreeSet<String>,
     /// Whether this node does not hold the quorum disk at present.
     lacks_quorum_disk: bool,
+    /// The last position that the cluster has kept from before its last recovery.
+    pub(crate) recovered_from: Option<Position>,
     /// The groups that are waiting for another group to start first.
     held_back: BTreeSet<String>,
     /// The groups whose guests must not start, because they may be running outside the cluster's
@@ -174,6 +176,7 @@ impl Runner {
             unfit: BTreeMap::new(),
             unfit_readers: BTreeSet::new(),
             lacks_quorum_disk: false,
+            recovered_from: None,
             held_back: BTreeSet::new(),
             barred: BTreeSet::new(),
             withheld: BTreeMap::new(),
@@ -575,7 +578,15 @@ impl Runner {
         may_act
     }
 
+    fn bars(&self, group: &str) -> Bars {
+        Bars {
+            guests: self.barred.contains(group),
+            quorum_disk: self.lacks_quorum_disk,
+        }
+    }
+
     fn reconcile_run(&mut self, now: Instant, group: &str, may_act: bool) {
+        let bars = self.bars(group);
         let Some(run) = self.runs.get_mut(group) else {
             return;
         };
@@ -623,7 +634,7 @@ impl Runner {
             run.set_resources(&named.resources);
         }
         let may_start = may_act && run.failed.is_none();
-        let orders = run.next_orders(now, may_start, self.barred.contains(group));
+        let orders = run.next_orders(now, may_start, bars);
         self.outbox
             .extend(self.steps.submit(now, orders, named.released));
         if run.is_stopping() && run.is_down() && !run.blocks_failover() {
@@ -645,6 +656,12 @@ impl Runner {
         }
     }
 
+    /// Returns whether an assignment predates a recovery. The lost log may have had later ones, so
+    /// a start needs a new fencing number.
+    fn needs_renewal(&self, named: &Assigned) -> bool {
+        !named.held && Some(named.assignment) <= self.recovered_from
+    }
+
     fn start_new(&mut self, now: Instant, group: &str) {
         let Some(named) = self.named.groups.get(group) else {
             return;
@@ -653,14 +670,14 @@ impl Runner {
             || self.leftover_of(group).is_some()
             || self.has_sibling(group)
             || self.undrained.contains_key(group);
-        let is_old = named.assignment < self.named.starts_from;
+        let is_old = named.assignment < self.named.starts_from || self.needs_renewal(named);
         let waits = self.held_back.contains(group) || self.is_withheld(group, named.assignment);
         if named.released || named.held || is_known || is_old || waits {
             return;
         }
         let mut run = GroupRun::new(group, named.assignment);
         run.set_resources(&named.resources);
-        let orders = run.next_orders(now, true, self.barred.contains(group));
+        let orders = run.next_orders(now, true, self.bars(group));
         self.outbox.extend(self.steps.submit(now, orders, false));
         self.runs.insert(group.to_owned(), run);
     }

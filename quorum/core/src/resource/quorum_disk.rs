@@ -2,13 +2,28 @@
 //!
 //! Such a group fails on a node that has lost the disk. The next owner moves it away, unless that
 //! owner is the same node again. Its earlier failure must then not count against the group.
+//!
+//! An arbiter looks for old writes only when it starts, and may register much later. A mount
+//! therefore begins only during a term, and counts as old writes before the host shows it.
 
-use super::{Assigned, Runner, Spec};
+use super::{Assigned, GroupRun, Runner, Spec};
 use crate::Instant;
 use crate::views::Resource;
 use std::collections::BTreeSet;
 
+impl Spec {
+    pub(super) fn is_on_quorum_disk(&self) -> bool {
+        self.parameters.get("disk").map(String::as_str) == Some(Resource::QUORUM_DISK)
+    }
+}
+
 impl Runner {
+    /// Returns whether the monitors may be mounting the quorum disk for this group.
+    pub(crate) fn may_be_mounting_quorum_disk(&self, group: &str) -> bool {
+        let run = self.runs.get(group);
+        run.is_some_and(GroupRun::may_be_mounting_quorum_disk)
+    }
+
     /// Returns whether this node lacks something that the group needs.
     pub(super) fn lacks_prerequisite(&self, group: &str) -> bool {
         let uses_disk = || self.named.groups.get(group).is_some_and(uses_quorum_disk);
@@ -42,8 +57,5 @@ pub fn set_holds_quorum_disk(runner: &mut Runner, now: Instant, holds: bool) {
 }
 
 fn uses_quorum_disk(assigned: &Assigned) -> bool {
-    let is_on_disk = |spec: &Spec| {
-        spec.parameters.get("disk").map(String::as_str) == Some(Resource::QUORUM_DISK)
-    };
-    assigned.resources.values().any(is_on_disk)
+    assigned.resources.values().any(Spec::is_on_quorum_disk)
 }

@@ -143,6 +143,7 @@ impl Runner {
             }
             left if named.released => (GroupStage::Stopped, left.map(|left| left.what.clone())),
             Some(Leftover { what, .. }) => (GroupStage::Unable, Some(leftover_message(what))),
+            None if self.needs_renewal(named) => (GroupStage::Stopped, None),
             None => return None,
         };
         let lacks = self.unfit.get(group);

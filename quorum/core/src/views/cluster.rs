@@ -52,6 +52,8 @@ pub struct Cluster {
     pub(crate) log_bytes: Option<(u64, u64)>,
     /// The change that selected the current quorum disk.
     pub disk_since: DiskSince,
+    /// The position of the replica from which the last recovery started. Recorded from level 7 on.
+    pub(crate) recovered_from: Option<Position>,
     /// The disk requested as the next quorum disk.
     pub next_disk: Option<DiskPlace>,
     /// The position of the change that requested `next_disk`.
@@ -209,6 +211,8 @@ impl Cluster {
         }
     }
 
+    /// The name of the key of `recovered_from`.
+    pub(crate) const RECOVERED_FROM: &str = "recovered_from";
     /// The key of the cluster-wide hold.
     pub(crate) const HOLD_KEY: &str = "cluster/held_until_ms";
     /// Maximum duration of a cluster-wide hold.
@@ -259,6 +263,7 @@ impl Cluster {
             came_to,
             log_bytes: read.timestamp_ms(from)?.zip(read.timestamp_ms(end)?),
             disk_since,
+            recovered_from: read.position(Self::RECOVERED_FROM)?,
             next_disk: place("next_disk", NEXT_DISK_KEYS)?,
             next_disk_since: read.position("next_disk_since")?,
             name: read.text("name")?.unwrap_or_default(),

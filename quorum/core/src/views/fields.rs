@@ -137,6 +137,7 @@ pub(super) const CLUSTER_FIELDS: &[Field] = &[
     cluster_set_field("disk_end", Form::Number(1, i64::MAX)),
     cluster_set_field("disk_since", Form::Position),
     cluster_set_field("disk_recovered_ms", Form::Number(0, i64::MAX)),
+    cluster_set_field("recovered_from", Form::Position),
     cluster_set_field("skipped_epochs", Form::Text(64)),
     cluster_set_field("next_disk", Form::Text(256)),
     cluster_set_field("next_disk_name", Form::Text(DISK_NAME_MAX)),

@@ -49,6 +49,21 @@ pub(super) enum FailureCause {
 /// a forced stop would lose their unwritten data, and they do not wait for the hung resource.
 const FORCED_STOP_DIVISOR: u32 = 4;
 
+/// The kinds of resources that must not start at present.
+#[derive(Clone, Copy)]
+pub(super) struct Bars {
+    pub(super) guests: bool,
+    /// The resources with files on the quorum disk.
+    pub(super) quorum_disk: bool,
+}
+
+impl Bars {
+    fn cover(self, spec: &Spec) -> bool {
+        self.guests && TypeFacts::of(&spec.kind).is_guest()
+            || self.quorum_disk && spec.is_on_quorum_disk()
+    }
+}
+
 /// The runtime state of one resource.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Resource {
@@ -419,14 +434,8 @@ impl GroupRun {
         part.spec.needs.iter().all(is_online)
     }
 
-    /// Returns the commands that can be sent to the monitors now. If `is_barred` is set, no guest
-    /// starts.
-    pub(super) fn next_orders(
-        &mut self,
-        now: Instant,
-        may_start: bool,
-        is_barred: bool,
-    ) -> Vec<Order> {
+    /// Returns the commands that can be sent to the monitors now.
+    pub(super) fn next_orders(&mut self, now: Instant, may_start: bool, bars: Bars) -> Vec<Order> {
         let stops = |part: &Resource| {
             part.state == State::Stopping
                 || part.is_running() && (self.stopping || part.restarting || !part.listed)
@@ -444,7 +453,7 @@ impl GroupRun {
                 State::Waiting if self.stopping => next.push((name.clone(), State::Offline)),
                 State::Waiting
                     if may_start
-                        && !(is_barred && TypeFacts::of(&part.spec.kind).is_guest())
+                        && !bars.cover(&part.spec)
                         && part.restarts.restart_at().is_none()
                         && self.dependencies_are_online(part) =>
                 {
@@ -625,6 +634,14 @@ impl GroupRun {
             }
             self.restart_dependents(&name);
         }
+    }
+
+    /// Returns whether a mount of the quorum disk may be under way, even if it is being cancelled.
+    pub(super) fn may_be_mounting_quorum_disk(&self) -> bool {
+        self.resources.values().any(|part| {
+            matches!(part.state, State::Starting | State::Stopping)
+                && (!part.is_known || part.spec.is_on_quorum_disk())
+        })
     }
 
     /// Returns whether all of the group's code has stopped for good under this assignment.
