@@ -135,10 +135,10 @@ pub(crate) struct Args {
     /// Where another node runs now, if that is not where this machine last knew it
     #[arg(long, value_name = "ADDRESS")]
     peer: Option<String>,
-    /// Start without a network link: every other machine is off, and stays off
+    /// Start without waiting for a link or another node: every other machine is off, and stays off
     #[arg(long)]
     alone: bool,
-    /// Continue from the quorum disk: changes that only this machine has are set aside
+    /// Continue from the quorum disk, and accept the loss of changes that only this machine has
     #[arg(long)]
     from_disk: bool,
     #[command(flatten)]

@@ -25,15 +25,19 @@ fn join_on(world: &World, disk: &Target) {
 /// Checks that the owner's status gives this reason, and that `b` does not register on `disk` once
 /// the owner is dead.
 fn assert_never_taken(world: &World, disk: &Target, reason: &str) {
+    until_reported(world, reason);
+    world.kill_host("a");
+    world.wait_for_event("b", &format!("disk: {} {reason}", disk.disk));
+    let shown = world.run("b", &["disk", "show", &disk.disk]).done();
+    assert_eq!(shown["state"]["generation"], 0, "{shown}");
+}
+
+fn until_reported(world: &World, reason: &str) {
     until(reason, || {
         let status = world.run("a", &["status"]);
         let is_named = status.document["summary"].to_string().contains(reason);
         (is_named && status.code == 36).then_some(())
     });
-    world.kill_host("a");
-    world.wait_for_event("b", &format!("disk: {} {reason}", disk.disk));
-    let shown = world.run("b", &["disk", "show", &disk.disk]).done();
-    assert_eq!(shown["state"]["generation"], 0, "{shown}");
 }
 
 #[test]
@@ -68,6 +72,20 @@ fn a_standby_with_an_outdated_copy_is_reported_and_never_reserves_it() {
     std::fs::copy(world.file("q"), world.file("copy")).unwrap();
     let copy = serve_unnamed(&world, "copy");
     join_on(&world, &copy);
+    assert_never_taken(&world, &copy, "seems to be a copy");
+}
+
+#[test]
+fn a_standby_never_reserves_a_copy_that_has_every_change() {
+    let world = World::new();
+    let disk = serve_unnamed(&world, "q");
+    create_on(&world, &disk);
+    let refresh = || std::fs::copy(world.file("q"), world.file("copy")).unwrap();
+    refresh();
+    let copy = serve_unnamed(&world, "copy");
+    join_on(&world, &copy);
+    until_reported(&world, "seems to be a copy");
+    refresh();
     assert_never_taken(&world, &copy, "seems to be a copy");
 }
 

@@ -58,6 +58,7 @@ mod rights;
 mod roll_commands;
 #[path = "../common/schema.rs"]
 mod schema;
+mod second_owners;
 mod secrets;
 #[path = "../common/shortage.rs"]
 mod shortage;

@@ -23,7 +23,7 @@ pub mod random;
 pub mod realtime;
 pub(crate) mod watchdog;
 
-pub use boot::boot_id;
+pub use boot::{boot_id, firmware_uuid};
 pub use clock::now;
 pub use places::{confined_runtime_dir, host_files, runtime_dir, state_dir};
 pub use watchdog::calls as watchdog_calls;

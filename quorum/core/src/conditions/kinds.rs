@@ -79,6 +79,8 @@ kinds! {
             "No node rejects the connections of the responding node."
         Isolated "isolated" Running Degraded
             "A network leads to the responding node."
+        AwaitsPeer "awaits-peer" Running Degraded
+            "The responding node does not wait for another node after its boot."
         Behind "behind" Running Degraded
             "The responding node has caught up with the database."
         NodeOffline "node-offline" Takeover Degraded
@@ -133,6 +135,8 @@ kinds! {
     "database" {
         DatabaseFull "database-full" Running Degraded
             "The database has room for changes."
+        ChangesLost "changes-lost" Running Degraded
+            "The log has every change that a node has seen committed."
         ChangeQueued "change-queued" Running Warning
             "No change waits on the responding node after its command has timed out."
         InvalidSetting "invalid-setting" Running Degraded

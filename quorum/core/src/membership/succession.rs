@@ -64,7 +64,7 @@ pub(super) struct Succession {
     awaited_worker: Option<NodeNumber>,
     /// The designated next owner.
     successor: Option<NodeNumber>,
-    /// Whether this node has had no network link since boot. Discovery starts once it has one.
+    /// Whether this node waits for a link or a peer after its boot. Discovery starts afterwards.
     waits_for_link: bool,
     /// This node received no changes from its last owner.
     lags: bool,
@@ -153,7 +153,7 @@ impl Membership {
         self.succession.is_reading_log = is_reading;
     }
 
-    /// Sets whether this node is isolated because it has had no network link since boot.
+    /// Sets whether this node keeps off the disk after its boot, until it has a link or a peer.
     pub fn waits_for_link(&mut self, now: Instant, waits: bool) {
         if self.succession.waits_for_link != waits {
             self.advance_listen_clock(now);

@@ -12,6 +12,7 @@
 
 use super::local_replica::LocalReplica;
 use super::{Event, Node, Now, Output};
+use crate::Instant;
 use crate::ids::{NodeNumber, Position};
 use crate::update::{Contradiction, Found, ReplicaMismatch};
 
@@ -20,6 +21,13 @@ impl Node {
     #[must_use]
     pub const fn contradiction(&self) -> Option<Contradiction> {
         self.contradiction
+    }
+
+    /// Returns whether the replica has reached the position of a valid lease. One that was set aside
+    /// has not, until it has the owner's state.
+    #[must_use]
+    pub fn has_current_replica(&self, now: Instant) -> bool {
+        self.lease.acts(now) && self.copy().position().epoch >= self.membership.highest_epoch()
     }
 
     /// Gives up the disk without writing or leading, because its log contradicts a replica.

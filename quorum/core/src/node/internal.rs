@@ -1,5 +1,6 @@
 //! Items for this project's own crates. They may change in any release.
 
+pub use super::boot::{FreshBoot, PeerWait};
 pub use super::consent::Consent;
 pub use super::eviction::has_applied_eviction;
 pub use super::hold::hold_left;
@@ -17,6 +18,7 @@ use super::Node;
 use crate::Instant;
 use crate::ids::{NodeNumber, Position};
 use crate::level::Level;
+use crate::views::Subset;
 
 /// Returns the level of each node that has reported one.
 pub fn reported_levels(node: &Node) -> impl Iterator<Item = (NodeNumber, Level)> {
@@ -45,4 +47,18 @@ pub fn thaws_on_promises(node: &Node, now: Instant) -> bool {
 #[must_use]
 pub fn may_thaw(node: &Node, now: Instant, group: &str, assignment: Position) -> bool {
     node.runner.may_thaw(now, group, assignment)
+}
+
+/// Returns whether a mount of the quorum disk may appear on this host without another term. A new
+/// arbiter must then treat the host as having old writes. The node may learn late that its term is
+/// over, and a restarted service does not know yet what the monitors are doing.
+#[must_use]
+pub fn may_mount_quorum_disk(node: &Node) -> bool {
+    let is_unknown = node.runner.is_awaiting_inventory() && !node.boot.is_fresh();
+    let mut groups = node.views().groups_in(Subset::OnQuorumDisk);
+    groups.any(|group| {
+        node.term.is_some()
+            || is_unknown && group.node() == node.name_of(node.me)
+            || node.runner.may_be_mounting_quorum_disk(&group.name)
+    })
 }

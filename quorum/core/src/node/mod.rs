@@ -651,8 +651,7 @@ impl Node {
     /// Passes outputs between the machines until none produces any more.
     fn propagate_outputs(&mut self, now: Now) {
         self.track_lease_lapse(now);
-        self.membership
-            .waits_for_link(now.at, self.waits_for_link());
+        self.update_boot_wait(now);
         loop {
             let before = self.outputs.len();
             let position = self.views.position;

@@ -58,6 +58,7 @@ impl Node {
             silences: self.silences.clone(),
             failing_writes: self.failing_writes.clone(),
             yielding: self.yielding.clone(),
+            boot: self.boot.clone(),
             ..*self
         })
     }

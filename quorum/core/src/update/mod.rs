@@ -33,6 +33,7 @@ mod claimed;
 mod contradiction;
 mod file;
 mod guards;
+mod lost;
 mod members;
 mod message;
 mod ordering;
@@ -48,6 +49,7 @@ pub use contradiction::Contradiction;
 pub(crate) use contradiction::skip_epochs;
 #[doc(hidden)]
 pub use guards::{Guard, Guards};
+pub use lost::ChangeId;
 pub use message::{
     Batch, Bytes, ContradictionNotice, Records, ReplicaMismatch, ReplicationMessage, Report,
     SetAside, Snapshot,

@@ -72,6 +72,10 @@ impl Tail {
         Some(self.entries.range(at..))
     }
 
+    pub(super) const fn before(&self) -> Standing {
+        self.before
+    }
+
     /// Returns the entry at exactly `position`.
     pub(super) fn at(&self, position: Position) -> Option<&Entry> {
         self.entries.get(self.index(position)?)

@@ -15,6 +15,7 @@
 
 use crate::files;
 use qlog::{Cluster, Format, Storage};
+use quorum_arbiter::host::firmware_uuid;
 use scsi::logical_unit::{BLOCK_BYTES, LogicalUnit, Media, MediaError};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, OpenOptions};
@@ -42,10 +43,14 @@ struct Stamp {
     inode: u64,
     /// The birth time in seconds and nanoseconds, or `None` if the file system does not record it.
     born: Option<(u64, u32)>,
+    /// The firmware's UUID, if it could be read. A clone has another one, but so has a repaired or
+    /// migrated machine, and a difference is therefore no [mismatch](Self::mismatch).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    firmware: Option<String>,
 }
 
 impl Stamp {
-    fn of(file: &File, wwid: &str) -> io::Result<Self> {
+    fn of(file: &File, wwid: &str, firmware: Option<String>) -> io::Result<Self> {
         let metadata = file.metadata()?;
         let born = metadata.created().ok();
         let born = born.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
@@ -55,6 +60,7 @@ impl Stamp {
             machine: machine.trim().chars().take(64).collect(),
             inode: metadata.ino(),
             born: born.map(|born| (born.as_secs(), born.subsec_nanos())),
+            firmware,
         })
     }
 
@@ -89,6 +95,8 @@ pub(super) struct DiskFile {
     /// The change count, which is incremented and flushed with every change.
     count: u64,
     next_slot: usize,
+    /// The firmware's UUID in the stamp.
+    firmware: Option<String>,
 }
 
 impl DiskFile {
@@ -123,13 +131,14 @@ impl DiskFile {
         if stamp.wwid != wwid {
             return Ok(OpenOutcome::Unusable);
         }
-        let mismatch = stamp.mismatch(&Stamp::of(&file, wwid)?);
+        let mismatch = stamp.mismatch(&Stamp::of(&file, wwid, None)?);
         let mut count = [0; 8];
         file.read_exact_at(&mut count, CHANGE_COUNT_OFFSET)?;
         let file = Self {
             file: Arc::new(file),
             count: u64::from_be_bytes(count).max(written),
             next_slot: 1 - slot,
+            firmware: stamp.firmware,
         };
         Ok(OpenOutcome::Disk(file, Box::new(unit), mismatch))
     }
@@ -164,6 +173,7 @@ impl DiskFile {
             file: Arc::new(file),
             count,
             next_slot: 0,
+            firmware: firmware_uuid(),
         };
         created.adopt(wwid, unit, count)?;
         fs::rename(&new, path)?;
@@ -176,8 +186,29 @@ impl DiskFile {
     pub(super) fn adopt(&mut self, wwid: &str, unit: &LogicalUnit, count: u64) -> io::Result<()> {
         self.count = self.count.max(count);
         self.save_reservations(unit)?;
-        let stamp = serde_json::to_vec(&Stamp::of(&self.file, wwid)?)?;
-        write_record(&self.file, 0, &stamp)?;
+        self.write_stamp(wwid)
+    }
+
+    /// Returns whether the disk was last used under another firmware UUID than this machine's.
+    pub(super) fn has_other_hardware(&self) -> bool {
+        let both = self.firmware.as_ref().zip(firmware_uuid());
+        both.is_some_and(|(was, is)| *was != is)
+    }
+
+    /// Records this machine's firmware UUID, if it has one.
+    pub(super) fn accept_hardware(&mut self, wwid: &str) -> io::Result<()> {
+        let firmware = firmware_uuid();
+        if firmware.is_none() || firmware == self.firmware {
+            return Ok(());
+        }
+        self.firmware = firmware;
+        self.write_stamp(wwid)
+    }
+
+    /// Overwrites the stamp. It fits into one sector, so a power loss cannot tear it.
+    fn write_stamp(&self, wwid: &str) -> io::Result<()> {
+        let stamp = Stamp::of(&self.file, wwid, self.firmware.clone())?;
+        write_record(&self.file, 0, &serde_json::to_vec(&stamp)?)?;
         self.file.sync_all()
     }
 
@@ -310,6 +341,7 @@ mod tests {
             panic!("it is taken for no disk");
         };
         assert!(mismatch.unwrap().contains("a different machine id"));
+        assert!(!disk.has_other_hardware());
         assert!(unit.is_reserved() && disk.change_count() > 0);
 
         let mut replayed = Replayed::default();

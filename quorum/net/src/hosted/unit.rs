@@ -47,7 +47,8 @@ pub struct Label {
 }
 
 impl Label {
-    fn wwid(&self) -> String {
+    /// Returns the disk's world-wide name.
+    pub fn wwid(&self) -> String {
         name::wwid(self.id, self.host)
     }
 
@@ -197,6 +198,18 @@ impl HostedUnit {
             .store(state.file.change_count(), Ordering::Release);
         self.era.fetch_add(1, Ordering::AcqRel);
         Ok(())
+    }
+
+    /// Returns whether the disk was last used on other hardware, as in a clone of its machine.
+    pub fn has_other_hardware(&self) -> bool {
+        lock(&self.state).file.has_other_hardware()
+    }
+
+    /// Records that the disk belongs on this machine's hardware. Blocks if that is new.
+    pub fn accept_hardware(&self) {
+        if let Err(why) = lock(&self.state).file.accept_hardware(&self.label.wwid()) {
+            self.fail(&why);
+        }
     }
 
     /// Returns the disk's identity.

@@ -8,7 +8,7 @@ use quorum_core::ids::NodeNumber;
 use quorum_core::membership::{MembershipEvent, Stage, Suspicion};
 use quorum_core::node::{Event, Node};
 use quorum_core::resource::{News, Unit};
-use quorum_core::update::{Found, ReplicaMismatch, SetAsideReplica};
+use quorum_core::update::{Found, ReplicaMismatch};
 use std::net::SocketAddr;
 
 pub(crate) fn new_event(kind: &'static str, of: &[&str], text: String) -> NewJournalEvent {
@@ -199,11 +199,10 @@ pub(crate) fn fenced_event(node: &str) -> NewJournalEvent {
     new_event("node-fenced", &[node], text)
 }
 
-pub(crate) fn set_aside_event(aside: &SetAsideReplica, node: &Node) -> NewJournalEvent {
-    let only_here = aside.records_missing_from(node.copy().database()).count();
+pub(crate) fn set_aside_event(why: ReplicaMismatch) -> NewJournalEvent {
     let text = format!(
-        "this node set its copy of the database aside and started a new copy, because {}; the last {only_here} changes exist only in the old copy",
-        mismatch_text(aside.why)
+        "this node set its copy of the database aside and started a new copy, because {}",
+        mismatch_text(why)
     );
     new_event("copy-set-aside", &[], text)
 }

@@ -61,6 +61,7 @@ use quorum_net::seat::Seat;
 use reports::Reports;
 use seat_writer::SeatWriter;
 use slots::OpenSlot;
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
@@ -79,6 +80,8 @@ pub(crate) struct Disks {
     last_set: Option<LastSet>,
     pub(crate) seat_writer: SeatWriter,
     pinned: pinning::PinnedWwid,
+    /// Whether this node, as a member, has last found its disk to be a copy of the quorum disk.
+    is_copy: Cell<bool>,
     reports: Reports,
     obstacles: obstacles::Obstacles,
     outage: DiskOutage,
@@ -114,6 +117,7 @@ impl Disks {
             last_set,
             seat_writer: SeatWriter::default(),
             pinned: pinning::PinnedWwid::read(&own.state_dir),
+            is_copy: Cell::default(),
             reports: Reports::default(),
             obstacles: obstacles::Obstacles::default(),
             outage: DiskOutage::default(),
@@ -180,6 +184,10 @@ impl Disks {
                 self.custody.settle(&mut cx.node, clock());
                 self.custody.poll_output()
             });
+            let may_mount = node::internal::may_mount_quorum_disk(&cx.node);
+            for one in self.slots.values() {
+                one.contender.set_may_mount(may_mount);
+            }
             let output = DiskOutput::from(output?);
             let is_routine = matches!(output, DiskOutput::Node(_) | DiskOutput::Log(..));
             cx.changed |= Topics::DISKS.only_if(!is_routine);

@@ -5,7 +5,7 @@
 //! Until then, and on a disk without a WWID, it insists on the cluster's log.
 
 use super::Disks;
-use super::driver::recognition::DiskRecord;
+use super::driver::recognition::{DiskRecord, shows_a_copy};
 use super::slots::OpenSlot;
 use crate::base::Context;
 use quorum_arbiter::internal::threads;
@@ -49,6 +49,11 @@ impl Disks {
         }
     }
 
+    /// Notes the lasting failure of a member's probe of its disk, or that there is none.
+    pub(crate) fn on_probe_result(&self, failure: Option<&str>) {
+        self.is_copy.set(failure.is_some_and(shows_a_copy));
+    }
+
     /// Notes the disks that the arbiters have opened.
     pub(super) fn pin_open_disk(&self, cx: &Context) {
         for one in self.slots.values() {
@@ -73,7 +78,11 @@ impl Disks {
             cx.node.copy().position()
         };
         let name = recorded_name(cx).map(str::to_owned);
-        slot.contender.recognise_by(DiskRecord { name, position });
+        slot.contender.recognise_by(DiskRecord {
+            name,
+            position,
+            is_copy: self.is_copy.get(),
+        });
     }
 }
 

@@ -9,6 +9,7 @@ use quorum_core::arbitration::{Event, KeyParts, NodeNumber};
 use quorum_core::disks::internal::{LogFault, has_lost_logs, log_faults};
 use quorum_core::disks::manager::Report;
 use quorum_core::internal::outputs::DiskReport;
+use quorum_core::node::internal::PeerWait;
 use quorum_core::views::DiskPlace;
 use quorum_net::hosted::DiskName;
 
@@ -48,6 +49,13 @@ impl Disks {
             cx.node
                 .waits_for_link()
                 .then(|| NodeDetails::NeverConnected.about(&cx.name_of(cx.me))),
+            cx.node.waits_for_peer().map(|why| {
+                let details = match why {
+                    PeerWait::SoleVoter => NodeDetails::SoleVoterWaits,
+                    PeerWait::OtherHardware => NodeDetails::OtherHardware,
+                };
+                details.about(&cx.seat.own_name)
+            }),
             contradiction
                 .map(|found| of_disk(DiskDetails::contradiction(&found, &cx.name_of(found.node)))),
         ];

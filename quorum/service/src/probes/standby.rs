@@ -66,7 +66,9 @@ impl StandbyProbes {
             });
             probe.collect(cx, disks, &place, pause);
             probe.start_if_due(cx, disks, &place, wait);
-            if let Some(why) = probe.lasting_failure(wait) {
+            let failure = probe.lasting_failure(wait);
+            disks.on_probe_result(failure.as_deref());
+            if let Some(why) = failure {
                 findings.gaps.insert(Gap::Disk(place.wwid.clone()), why);
             } else if let Some(doubt) = Doubt::of_member(&probe.rehearsal, now()) {
                 doubt.add_to(findings, &place.wwid);

@@ -118,7 +118,10 @@ impl Service {
             Kind::ResolveAddress => Local(|s, ask| config_plan::resolve_address(&s.cx, ask)),
             Kind::ForgetCluster => Local(|s, ask| leaving::forget_cluster(&mut s.cx, ask)),
             Kind::ReturnToCluster => Local(|s, ask| {
-                ask.parse_and_handle(|ask, request| {
+                ask.parse_and_handle(|ask, request: quorum_api::requests::ReturnToCluster| {
+                    if request.from_disk {
+                        s.stored.accept_loss(&s.cx);
+                    }
                     leaving::return_to_cluster(&mut s.cx, &mut s.disks, ask, &request);
                 });
             }),

@@ -26,6 +26,7 @@
 mod dispatch;
 mod events;
 pub mod internal;
+mod lost_changes;
 mod node_watch;
 mod outputs;
 mod parts;

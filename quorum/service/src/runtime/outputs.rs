@@ -38,12 +38,10 @@ impl Service {
                 NodeOutput::Answer { ticket, answer } => self.pending.on_reply(ticket, answer),
                 NodeOutput::Everywhere { ticket, .. } => self.pending.on_applied_everywhere(ticket),
                 NodeOutput::SetAside(aside) => {
-                    self.stored
-                        .writer
-                        .set_aside(event_text::mismatch_text(aside.why));
+                    self.stored.set_aside(&aside);
                     self.cx
                         .journal
-                        .log_event(event_text::set_aside_event(&aside, &self.cx.node));
+                        .log_event(event_text::set_aside_event(aside.why));
                 }
                 NodeOutput::Event(quorum_core::node::Event::TermEnded { .. })
                     if self.disks.refuses_log(&self.cx) => {}

@@ -1,9 +1,10 @@
 //! Stores the changes of the replica, and passes them to the parts that they concern.
 
 use super::Service;
+use super::lost_changes::LostChanges;
 use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::store::StoreWriter;
-use crate::base::{Context, clock};
+use crate::base::{Context, clock, event_text};
 use crate::queries::output;
 use crate::requests::access;
 use crate::status::change_events::change_events_after;
@@ -12,6 +13,7 @@ use crate::{history, power};
 use quorum_arbiter::host::now;
 use quorum_core::database::{Effect, Key, Transaction};
 use quorum_core::ids::Position;
+use quorum_core::update::SetAsideReplica;
 use std::time::Duration;
 
 /// Interval between attempts to queue the whole database for a writer that has fallen behind.
@@ -22,6 +24,7 @@ pub(super) struct StoredReplica {
     pub(super) writer: StoreWriter,
     /// The last transaction that was handed to `writer`.
     pub(super) position: Position,
+    pub(super) lost: LostChanges,
 }
 
 impl Part for StoredReplica {
@@ -31,6 +34,20 @@ impl Part for StoredReplica {
         if !self.writer.catch_up(cx.node.copy().database()) {
             wait.until([now() + CATCH_UP_INTERVAL]);
         }
+        self.lost.poll(cx, &self.writer, wait);
+    }
+}
+
+impl StoredReplica {
+    /// Keeps the file and the changes of a replica that the node has discarded.
+    pub(super) fn set_aside(&mut self, aside: &SetAsideReplica) {
+        self.lost.on_set_aside(aside, &self.writer);
+        self.writer.set_aside(event_text::mismatch_text(aside.why));
+    }
+
+    /// Handles an operator's choice of the log over this node's changes.
+    pub(super) fn accept_loss(&mut self, cx: &Context) {
+        self.lost.accept(cx, &self.writer);
     }
 }
 

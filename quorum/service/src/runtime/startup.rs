@@ -3,6 +3,7 @@
 
 use super::Service;
 use super::events::Input;
+use super::lost_changes::LostChanges;
 use super::node_watch::NodeWatch;
 use super::replica::StoredReplica;
 use crate::base::client::Ask;
@@ -159,6 +160,9 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         .without_released_states()
         .with_size(crate::groups::guests::host_capacity());
     node.enable_steps();
+    if let Some(boot) = hosting.fresh_boot(&places.run) {
+        node.on_fresh_boot(clock, boot);
+    }
     if let Some(note) = note {
         node.restore_profile_note(clock, note);
     }
@@ -331,6 +335,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         stored: timers.add(StoredReplica {
             writer: store_writer,
             position: replica.position(),
+            lost: LostChanges::read(&places.state, cluster),
         }),
         disks: timers.add(disks),
         gaps: timers.add(crate::probes::gaps::ReachabilityGaps::start(

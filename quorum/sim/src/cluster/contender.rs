@@ -17,6 +17,7 @@ use quorum_core::disks::manager::{
     ArbiterOrder, Contention, Hold, Slot, SlotEvent, SlotTransition,
 };
 use quorum_core::internal::outputs::ContentionStep;
+use quorum_core::node::internal::may_mount_quorum_disk;
 use scsi::reservation::Key;
 use std::time::Duration;
 
@@ -140,7 +141,9 @@ impl World {
             return Err("the nexus is locked");
         }
         let starts_at = host.clock.to_local_time(notes.locked_until.max(self.now));
-        let has_old_writes = host.mount.is_some_and(|mount| mount.disk == disk)
+        let may_mount = host.node.as_ref().is_some_and(may_mount_quorum_disk)
+            && self.san.mistake != Some(SanMistake::IgnoresPendingMounts);
+        let has_old_writes = (may_mount || host.mount.is_some_and(|mount| mount.disk == disk))
             && self.san.mistake != Some(SanMistake::IgnoresOldWrites);
         let paths = self.open_paths(number, disk)?;
         self.check_drained(number, disk)?;

@@ -14,7 +14,7 @@ use quorum_core::ids::{Epoch, NodeNumber, Position};
 use quorum_core::level::Level;
 use quorum_core::membership::Datagram;
 use quorum_core::node::Node;
-use quorum_core::update::DatabaseReplica;
+use quorum_core::update::{DatabaseReplica, SetAsideReplica};
 use std::collections::VecDeque;
 
 /// Number of versions of the replica file that are kept. A restart may find any of them.
@@ -57,6 +57,10 @@ pub(super) struct Host {
     pub(super) level: Level,
     /// Whether the service may contend for the disk although it starts without a replica.
     pub(super) belongs: bool,
+    /// Whether the host has booted since its node last had no reason to wait for a peer.
+    pub(super) has_booted: bool,
+    /// The replicas that were set aside, and not yet compared with the log.
+    pub(super) discarded: Vec<SetAsideReplica>,
     /// Whether a script has corrupted the replica detectably, so that it differs from the others.
     pub(super) is_visibly_corrupt: bool,
     /// Whether a bit has flipped in the service's memory, so that the replica may not match its
@@ -116,6 +120,8 @@ impl Host {
             by_signals,
             level: Level::NEWEST,
             belongs: false,
+            has_booted: false,
+            discarded: Vec::new(),
             is_visibly_corrupt: false,
             has_bit_flip: false,
             files: VecDeque::from([file]),

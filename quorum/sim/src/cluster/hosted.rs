@@ -22,6 +22,7 @@ use super::step::Step;
 use crate::rng::Rng;
 use quorum_core::database::Database;
 use quorum_core::disks::hosted::{Choice, Host, Layout};
+use quorum_core::node::internal::FreshBoot;
 use quorum_core::views::DiskPlace;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -95,6 +96,14 @@ impl World {
             place.name = format!("node:{}@/{}", node_name(machine), fingerprint(machine));
         }
         place
+    }
+
+    /// Returns what the service tells a node whose machine has booted.
+    pub(super) fn fresh_boot(&self, machine: u8) -> FreshBoot {
+        FreshBoot {
+            own_disk: self.hosted.iter().map(|_| wwid(machine)).collect(),
+            has_other_hardware: false,
+        }
     }
 
     pub(super) fn disk_of(&self, machine: u8) -> Option<usize> {

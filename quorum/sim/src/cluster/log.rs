@@ -315,13 +315,11 @@ impl RegionHandle {
     }
 
     /// Returns an image of the medium.
-    #[cfg(feature = "script")]
     pub(super) fn snapshot(&self) -> Vec<u8> {
         self.lock().image.clone()
     }
 
     /// Restores an image of the medium.
-    #[cfg(feature = "script")]
     pub(super) fn restore(&self, copy: Vec<u8>) {
         let mut region = self.lock();
         *region.image_mut() = copy;

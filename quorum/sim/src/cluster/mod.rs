@@ -61,6 +61,7 @@
 //! | a replicated database with failed starts and rollbacks | `databases` |
 //! | the cost of a change, a join and a failover | `growth`, `healthy` |
 //! | forecasts, compared with the failures that they predict | `forecasts` (tests) |
+//! | a disk of a set that is rolled back; a cloned node | `rollback_runs`, `clones` |
 //! | the invariants | `checkers` |
 //! | scripted worlds | `script` (feature) |
 //! | role transitions and their counts | `transitions` |
@@ -75,6 +76,7 @@ mod arbiter;
 mod cables;
 pub mod checkers;
 mod clock_runs;
+mod clones;
 mod consent_runs;
 mod contender;
 mod counts;
@@ -119,6 +121,7 @@ mod recovery;
 mod recovery_runs;
 mod rehearsals;
 mod roll;
+mod rollback_runs;
 mod san_faults;
 mod san_runs;
 #[cfg(feature = "script")]
@@ -158,6 +161,7 @@ pub mod internal {
     pub use super::plan::{run_ignoring_old_writes, seeds_with_san};
     pub use super::profile_runs::run_with_profile_changes;
     pub use super::recovery_runs::run_with_recovery;
+    pub use super::rollback_runs::run_with_rollback;
     #[cfg(feature = "script")]
     pub use super::script::profiles::script_with_profile_guards;
     pub use super::standby_runs::{EXCUSED_TAKEOVERS, run_with_standby_fault};

@@ -5,6 +5,7 @@ use super::checkers::{Checkers, Excuse};
 use super::initial_log::{GROUPS, add_group_on_quorum_disk, database, node_name};
 use super::large::{LARGE_HOSTS_MAX, SMALL_HOSTS_MAX};
 use super::operators::RETRY_INTERVAL;
+use super::rollback_runs::run_with_rollback;
 use super::san_runs::{SanMistake, SanPlan};
 use super::transitions::NodeRole;
 use super::world::FaultRates;
@@ -47,6 +48,8 @@ const MIXED_PERIOD: u64 = 3;
 const ABSENT_RACK_PERIOD: u64 = 7;
 /// Salt that gives cable faults an independent random stream for every seed.
 const CABLE_SALT: u64 = 0x6361_626c_6573;
+/// Salt that does the same for clones.
+const CLONE_SALT: u64 = 0x0063_6c6f_6e65;
 /// Length of the fault phase, in leases.
 const FAULT_PHASE_LEASES: u32 = 60;
 /// Length of the fault phase in a cluster with a SAN's faults, which has further phases, in leases.
@@ -198,6 +201,7 @@ fn simulate(
     // Cable faults also use their own random stream.
     let mut cables = Rng(seed.rotate_left(16) ^ CABLE_SALT);
     let pulls = cables.chance(250);
+    let mut clones = Rng(seed ^ CLONE_SALT);
     world.timeline = tells.then(Vec::new);
     let lease = world.times.lease;
     world.run(lease * 2);
@@ -236,6 +240,9 @@ fn simulate(
         if uses_hosted_disks(seed) {
             world.vary_witnesses(&mut disk_rng);
             world.inject_disk_set_event(&mut disk_rng);
+            if clones.chance(20) {
+                world.boot_clone(&mut clones);
+            }
         } else if has_sets {
             world.inject_disk_set_event(&mut disk_rng);
         } else if world.changes_disks {
@@ -267,7 +274,10 @@ fn simulate(
         lost_majority::simulate(&mut world, &mut disk_rng);
     }
     let nodes = u8::try_from(world.hosts.len()).ok().filter(|_| is_large);
-    let report = Report::from_world(world);
+    let mut report = Report::from_world(world);
+    if report.violations.is_empty() && (has_sets || uses_hosted_disks(seed)) && !is_large {
+        report = report.merge_into(run_with_rollback(seed, !has_sets));
+    }
     if report.violations.is_empty() && (is_large || seed.is_multiple_of(PARTITION_PERIOD)) {
         return report.merge_into(partitions::simulate(seed, nodes, Level::NEWEST, tells));
     }

@@ -31,6 +31,8 @@ pub(super) enum SanMistake {
     AlwaysReleases,
     /// A node contends although its host has old writes.
     IgnoresOldWrites,
+    /// An arbiter knows only of the mounts that exist when it starts, as in version 0.1.6.
+    IgnoresPendingMounts,
 }
 
 /// How a cluster draws its SAN's faults.

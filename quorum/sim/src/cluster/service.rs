@@ -50,6 +50,7 @@ impl World {
                 self.checkers.set_aside.insert(number);
                 self.host(number).is_visibly_corrupt = false;
                 self.trace(number, || format!("sets a copy aside: {:?}", aside.why));
+                self.host(number).discarded.push(*aside);
             }
             NodeOutput::Event(event) => {
                 self.count(event_name(&event));

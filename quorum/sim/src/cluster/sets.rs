@@ -8,9 +8,9 @@
 //! * An operator requests a set of one, three or five disks, new or previously removed, with or
 //!   without a spare.
 //!
-//! Three cases are not simulated. A disk in a set never loses records silently. A second disk is
-//! never wiped before the first has its log back. A disk is never wiped when it is about to become
-//! the only quorum disk.
+//! A disk that loses records silently is in `rollback_runs`. Two cases are not simulated. A second
+//! disk is never wiped before the first has its log back. A disk is never wiped when it is about to
+//! become the only quorum disk.
 
 use super::World;
 use super::disks::QuorumDisk;

@@ -2,12 +2,14 @@
 //! found.
 
 use super::checkers::roll::check_entry;
-use quorum_core::database::{Database, Transaction};
+use quorum_core::database::{Database, Standing, Transaction};
 use quorum_core::ids::{Position, RequestId};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) struct ReferenceLog {
     pub(super) database: Database,
+    /// The histories that a recovery or a rollback has ended.
+    former: Vec<Database>,
     requests: BTreeMap<RequestId, Position>,
     /// The positions of the acknowledged requests that the disk has lost.
     pub(super) lost: BTreeSet<Position>,
@@ -22,6 +24,7 @@ impl ReferenceLog {
     pub(super) const fn new(database: Database) -> Self {
         Self {
             database,
+            former: Vec::new(),
             requests: BTreeMap::new(),
             lost: BTreeSet::new(),
             proposed: BTreeMap::new(),
@@ -119,7 +122,19 @@ impl ReferenceLog {
     pub(super) fn restart_from(&mut self, log: Database) {
         self.requests.clear();
         self.proposed.clear();
-        self.database = log;
+        self.former.push(std::mem::replace(&mut self.database, log));
+    }
+
+    /// Returns whether this record was committed in a history that has since ended.
+    pub(super) fn was_committed(&self, standing: Standing) -> bool {
+        self.former.iter().any(|log| log.includes(standing))
+    }
+
+    /// Returns to the committed state `log`, because no reachable disk has a record after `last`.
+    pub(super) fn roll_back_set_to(&mut self, log: Database, last: Position) {
+        self.former.push(self.database.clone());
+        self.proposed.retain(|position, _| *position <= last);
+        self.roll_back_to(log);
     }
 
     /// Rolls the ground truth back to `log`, because the disk has lost all later records.

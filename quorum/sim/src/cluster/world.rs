@@ -503,6 +503,7 @@ impl World {
         let host = self.host(number);
         if let Some(node) = &mut host.node {
             change(&mut host.custody, node, now);
+            host.has_booted = !node.has_passed_boot();
         }
         self.follow_owner_of_set(number);
         self.feed_arbiters(number);
@@ -581,6 +582,7 @@ impl World {
         let has_packets = !self.mesh_hosts.contains(&number);
         let stored = self.health_checks.stored_on(number);
         let is_plugged_in = !self.unplugged.contains(&number);
+        let boot = self.fresh_boot(number);
         let host = self.host(number);
         host.incarnation += 1;
         host.init_disk_manager(guards.disks);
@@ -601,6 +603,9 @@ impl World {
             .without_released_states();
         node.set_node_limit(node_limit);
         node.set_profile_guards(profile_guards);
+        if host.has_booted {
+            node.on_fresh_boot(now, boot);
+        }
         if let Some(note) = note {
             node.restore_profile_note(now, note);
         }
@@ -691,6 +696,7 @@ impl World {
         self.host(number).monitors.on_host_death();
         self.host(number).slots.notes.clear();
         self.host(number).mount = None;
+        self.host(number).has_booted = true;
         self.data_disks.on_host_death(number);
         self.power.on_host_death(number);
         self.poll_guest_workers();

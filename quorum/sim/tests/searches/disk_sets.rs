@@ -4,6 +4,7 @@
 //! Add `STEP=1` for every single-fault run.
 
 use quorum_core::node::Guards;
+use quorum_sim::cluster::internal::run_with_rollback;
 use quorum_sim::cluster::{
     Report, disk_move_run_count, disk_set_run_count, one_fault, run, seeds_with_hosted_disks,
     seeds_with_sets, single_fault_run_count,
@@ -72,6 +73,7 @@ fn hosted_disks_keep_their_invariants_and_survive_a_lost_machine() {
     for what in [
         "owner: other hosted disks",
         "fault: witness dies",
+        "fault: clone",
         "fault: a machine is lost for good",
     ] {
         let count = counts.get(what).copied().unwrap_or(0);
@@ -80,6 +82,13 @@ fn hosted_disks_keep_their_invariants_and_survive_a_lost_machine() {
             "{what}: {count} times in {seeds} clusters"
         );
     }
+}
+
+#[test]
+fn nodes_name_the_changes_that_a_rolled_back_disk_has_lost() {
+    let seeds = crate::seeds::selected("ROLLBACK_SEEDS", 0..12);
+    let reached = crate::seeds::check(seeds, |seed| run_with_rollback(seed, seed % 2 == 0));
+    assert!(reached.contains("lost changes are named"), "{reached:?}");
 }
 
 /// Only one node may still contend. It has lost its replica, and the disk named in its membership

@@ -149,6 +149,11 @@ impl ReadyDisk {
         self.preparation.rehearses_changes = true;
     }
 
+    /// Counts a mount that the host does not show yet as old writes.
+    pub const fn expect_writes(&mut self) {
+        self.preparation.has_old_writes = true;
+    }
+
     /// Locks the disk's nexuses on this host, and starts an arbiter on all its paths. `log` reads
     /// the hand-over marker, which need not be on `lun`.
     ///

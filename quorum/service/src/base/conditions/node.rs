@@ -24,6 +24,10 @@ pub(crate) enum NodeDetails {
     },
     Isolated,
     NeverConnected,
+    /// The node hosts the only voting disk, and has heard no other node since its boot.
+    SoleVoterWaits,
+    /// The node may be a clone, and has heard no other node since its boot.
+    OtherHardware,
     Behind,
     Offline,
     /// The node is offline, and a recovery on this machine went without it.
@@ -132,6 +136,7 @@ impl NodeDetails {
             Self::Rejects | Self::Outdated => Kind::Rejected,
             Self::ChangeQueued { .. } => Kind::ChangeQueued,
             Self::Isolated | Self::NeverConnected => Kind::Isolated,
+            Self::SoleVoterWaits | Self::OtherHardware => Kind::AwaitsPeer,
             Self::Behind => Kind::Behind,
             Self::Offline | Self::Excluded => Kind::NodeOffline,
             Self::Lagging { .. } => Kind::NodeLagging,
@@ -182,6 +187,17 @@ impl NodeDetails {
                 "no network leads to this machine: it has been disconnected since boot, and \
                  will not start groups because another machine may be running them. If all \
                  other machines are off and will stay off: qctl cluster start --alone",
+            ),
+            Self::SoleVoterWaits => format!(
+                "{name} has heard no other node since its boot, and starts no group because the \
+                 cluster may have continued without it. Start another node. If all other nodes \
+                 are off and were not recovered, and no other copy of {name} runs: qctl cluster \
+                 start --alone"
+            ),
+            Self::OtherHardware => format!(
+                "{name} has booted on other hardware, and starts no group before it hears another \
+                 node, because it may be a clone. If the original machine is off and will stay \
+                 off: qctl cluster start --alone"
             ),
             Self::Behind => Status::BEHIND.to_owned(),
             Self::Offline => format!("{name} is offline"),

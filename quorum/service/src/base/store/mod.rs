@@ -3,10 +3,11 @@
 //! ```text
 //!   database        magic, snapshot, then later transactions, each with length and checksum
 //!   database.last   the previous file
+//!   lost-changes    the changes of a discarded replica that the log may lack
 //! ```
 //!
-//! Nothing waits for these writes, so a host crash loses the transactions that the kernel had not
-//! yet written. A stale replica does no harm, because each lease is granted to one specific
+//! Nothing waits for these writes, but they are flushed within a second, because a recovery has no
+//! other source. A stale replica runs no group, because each lease is granted to one specific
 //! incarnation of the service.
 //!
 //! Invariants:
@@ -33,6 +34,9 @@ use std::path::{Path, PathBuf};
 
 /// The name of the file.
 const FILE: &str = "database";
+
+/// The name of the file that lists lost changes.
+pub(crate) const LOST_CHANGES_FILE: &str = "lost-changes";
 
 /// The store writes a new snapshot when the appended transactions exceed both this size and the
 /// snapshot's size. Reading this much takes a fraction of a second. At this size, a busy cluster
@@ -140,6 +144,16 @@ impl Store {
         Ok(())
     }
 
+    /// Flushes the appended records. After a failure, only [`Self::replace`] can continue, because
+    /// the kernel may have dropped them.
+    fn flush(&mut self) -> io::Result<()> {
+        if let Some(open) = self.open.take() {
+            open.file.sync_data()?;
+            self.open = Some(open);
+        }
+        Ok(())
+    }
+
     /// Replaces the stored replica with this database.
     ///
     /// # Errors
@@ -159,6 +173,7 @@ impl Store {
             Ok(()) | Err(_) => {}
         }
         std::fs::rename(&new, &self.path)?;
+        files::sync_parent_dir(&self.path)?;
         self.open = Some(OpenFile {
             file,
             bytes: bytes.len() as u64,
@@ -181,6 +196,19 @@ impl Store {
         let path = files::set_aside(&self.path, "apart")?;
         let why = why.to_owned();
         Ok(Some(StoreNotice::SetAside { path, why }))
+    }
+
+    /// Replaces the list of lost changes, or deletes it.
+    fn store_lost_changes(&self, list: Option<&[u8]>) -> io::Result<()> {
+        let path = self.path.with_file_name(LOST_CHANGES_FILE);
+        match list {
+            Some(list) => files::replace(&path, 0o600, list),
+            None if path.try_exists()? => {
+                std::fs::remove_file(&path)?;
+                files::sync_parent_dir(&path)
+            }
+            None => Ok(()),
+        }
     }
 }
 

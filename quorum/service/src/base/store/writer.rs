@@ -21,6 +21,9 @@ const QUEUE_MAX: usize = 8192;
 /// Records that arrive within this time are written as one batch.
 const BATCH_DELAY: Duration = Duration::from_millis(10);
 
+/// Time from an append to its flush. All records of this period share one flush.
+const FLUSH_DELAY: Duration = Duration::from_millis(500);
+
 /// Interval between retries of a failed write.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -28,6 +31,7 @@ enum Task {
     Follow(Record),
     Replace(Box<Database>),
     SetAside(String),
+    LostChanges(Option<Vec<u8>>),
 }
 
 /// Stores a node's replica in the background. Stop the writer with [`StoreWriter::finish`]. If it
@@ -65,6 +69,7 @@ impl StoreWriter {
             position: database.position(),
             unstored: Some(database.without_views()),
             retry_at: None,
+            flush_at: None,
             on_notice: Box::new(on_notice),
         };
         let thread = thread::Builder::new()
@@ -111,31 +116,35 @@ impl StoreWriter {
 
     /// Renames the stored replica because it has changes that the cluster does not have.
     pub fn set_aside(&mut self, why: &str) {
-        self.enqueue_task(Task::SetAside(why.to_owned()));
+        self.send(Task::SetAside(why.to_owned()));
+    }
+
+    /// Queues a new list of lost changes, or its deletion. Does not block.
+    pub(crate) fn store_lost_changes(&self, list: Option<Vec<u8>>) {
+        self.send(Task::LostChanges(list));
     }
 
     /// Stops the thread, blocking until this database is stored or the write has failed.
     pub fn finish(self, database: &Database) {
-        if self.is_behind.load(Ordering::Relaxed)
-            && let Some(orders) = &self.orders
-        {
-            self.waiting.fetch_add(1, Ordering::Relaxed);
-            // If the thread has exited, it has already reported why.
-            drop(orders.send(Task::Replace(Box::new(database.clone()))));
+        if self.is_behind.load(Ordering::Relaxed) {
+            self.send(Task::Replace(Box::new(database.clone())));
         }
     }
 
-    fn enqueue_task(&mut self, order: Task) {
-        let Some(orders) = &self.orders else { return };
-        // No later snapshot makes up for a lost rename, so a full queue has one more place for it.
-        // If that place is taken, the last task already renames the file.
-        let limit = QUEUE_MAX + usize::from(matches!(order, Task::SetAside(_)));
-        if self.waiting.fetch_add(1, Ordering::Relaxed) < limit {
+    /// Queues a task, unless the queue is full and a later snapshot can make up for it.
+    fn enqueue_task(&self, order: Task) {
+        if self.waiting.load(Ordering::Relaxed) < QUEUE_MAX {
+            self.send(order);
+        } else {
+            self.is_behind.store(true, Ordering::Relaxed);
+        }
+    }
+
+    fn send(&self, order: Task) {
+        if let Some(orders) = &self.orders {
+            self.waiting.fetch_add(1, Ordering::Relaxed);
             // If the thread has exited, it has already reported why.
             drop(orders.send(order));
-        } else {
-            self.waiting.fetch_sub(1, Ordering::Relaxed);
-            self.is_behind.store(true, Ordering::Relaxed);
         }
     }
 }
@@ -160,6 +169,8 @@ struct Worker {
     unstored: Option<Database>,
     /// When to retry, after a write has failed and been reported.
     retry_at: Option<Instant>,
+    /// When to flush the records that have been appended.
+    flush_at: Option<Instant>,
     on_notice: Box<dyn Fn(StoreNotice) + Send>,
 }
 
@@ -167,8 +178,11 @@ impl Worker {
     fn run(mut self, queue: &Receiver<Task>) {
         let mut next = None;
         loop {
+            if self.flush_at.is_some_and(|then| Instant::now() >= then) {
+                self.flush();
+            }
             let retry_at = self.retry_at.filter(|_| self.unstored.is_some());
-            let order = match (next.take(), retry_at) {
+            let order = match (next.take(), retry_at.or(self.flush_at)) {
                 (Some(order), _) => Ok(order),
                 (None, Some(then)) => {
                     queue.recv_timeout(then.saturating_duration_since(Instant::now()))
@@ -200,9 +214,24 @@ impl Worker {
                     self.mark_dequeued(1);
                     self.set_aside(&why);
                 }
+                Ok(Task::LostChanges(list)) => {
+                    self.mark_dequeued(1);
+                    if let Err(error) = self.store.store_lost_changes(list.as_deref()) {
+                        self.report_result(Err(error));
+                    }
+                }
                 Err(RecvTimeoutError::Timeout) => self.replace_database(),
-                Err(RecvTimeoutError::Disconnected) => break,
+                Err(RecvTimeoutError::Disconnected) => return self.flush(),
             }
+        }
+    }
+
+    fn flush(&mut self) {
+        if self.flush_at.take().is_some()
+            && let Err(error) = self.store.flush()
+        {
+            self.is_behind.store(true, Ordering::Relaxed);
+            self.report_result(Err(error));
         }
     }
 
@@ -236,6 +265,7 @@ impl Worker {
         }
         if self.unstored.is_none() {
             let result = self.store.append(&file::encode_records(&records));
+            self.flush_at.get_or_insert(Instant::now() + FLUSH_DELAY);
             self.is_behind.fetch_or(result.is_err(), Ordering::Relaxed);
             self.report_result(result);
         } else if self.retry_at.is_none_or(|then| Instant::now() >= then) {
@@ -256,6 +286,7 @@ impl Worker {
     }
 
     fn set_aside(&mut self, why: &str) {
+        self.flush();
         self.restart_from(Database::new());
         match self.store.set_aside(why) {
             Ok(Some(notice)) => (self.on_notice)(notice),
@@ -276,5 +307,74 @@ impl Worker {
             Ok(()) if was_failing => (self.on_notice)(StoreNotice::KeptAgain),
             Ok(()) | Err(_) => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::OpenFile;
+    use super::*;
+    use quorum_core::database::{Transaction, TransactionPayload};
+    use quorum_core::ids::{ClusterId, Epoch, NodeNumber};
+
+    /// Starts a worker whose file accepts writes but no flush, so that a notice reveals the flush.
+    fn start_unflushable() -> (Sender<Task>, Receiver<StoreNotice>) {
+        let open = Some(OpenFile {
+            file: std::fs::File::create("/dev/null").unwrap(),
+            bytes: 0,
+            snapshot_bytes: 0,
+            records_bytes: 0,
+        });
+        let ((tasks, queue), (notify, notices)) = (channel(), channel());
+        let path = "database".into();
+        let worker = Worker {
+            waiting: Arc::default(),
+            is_behind: Arc::default(),
+            store: Store { path, open },
+            position: Position::START,
+            unstored: None,
+            retry_at: None,
+            flush_at: None,
+            on_notice: Box::new(move |notice| drop(notify.send(notice))),
+        };
+        thread::spawn(move || worker.run(&queue));
+        (tasks, notices)
+    }
+
+    fn record(place: u64) -> Task {
+        let at = |place: u64| Position {
+            epoch: Epoch(place.min(1)),
+            place,
+        };
+        let transaction = Transaction {
+            cluster: ClusterId([1; 16]),
+            position: at(place),
+            previous: at(place - 1),
+            at_ms: 0,
+            owner: NodeNumber(1),
+            who: String::new(),
+            reason: String::new(),
+            request: None,
+            what: TransactionPayload::Change(Vec::new()),
+        };
+        Task::Follow(Record::of(transaction).unwrap())
+    }
+
+    #[test]
+    fn the_last_record_is_flushed_although_nothing_follows() {
+        let (tasks, notices) = start_unflushable();
+        tasks.send(record(1)).unwrap();
+        let notice = notices.recv_timeout(Duration::from_mins(1));
+        assert!(matches!(notice, Ok(StoreNotice::NotKept { .. })));
+    }
+
+    #[test]
+    fn a_stream_of_records_does_not_put_off_the_flush() {
+        let (tasks, notices) = start_unflushable();
+        let notice = (1..60_000).find_map(|place| {
+            tasks.send(record(place)).unwrap();
+            notices.recv_timeout(Duration::from_millis(1)).ok()
+        });
+        assert!(matches!(notice, Some(StoreNotice::NotKept { .. })));
     }
 }

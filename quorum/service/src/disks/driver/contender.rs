@@ -74,6 +74,8 @@ pub struct Contender {
     marks: Arc<AtomicU8>,
     /// Whether another copy of this node is known to run.
     is_twin: Arc<AtomicBool>,
+    /// Whether a mount of the disk may appear without another term.
+    may_mount: Arc<AtomicBool>,
 }
 
 type CurrentTerm = Arc<Mutex<Option<Term>>>;
@@ -157,8 +159,9 @@ impl Contender {
     ) -> io::Result<Self> {
         let (orders, inbox) = channel();
         let (current_term, marks) = (CurrentTerm::default(), Arc::default());
-        let is_twin = Arc::default();
+        let (is_twin, may_mount) = (Arc::default(), Arc::default());
         let work = Worker {
+            may_mount: Arc::clone(&may_mount),
             is_twin: Arc::clone(&is_twin),
             marks: Arc::clone(&marks),
             seat,
@@ -180,6 +183,7 @@ impl Contender {
             current_term,
             marks,
             is_twin,
+            may_mount,
         })
     }
 
@@ -236,6 +240,11 @@ impl Contender {
         {
             term.arbiter.release();
         }
+    }
+
+    /// Sets whether a new arbiter must expect a mount that the host does not show yet.
+    pub(crate) fn set_may_mount(&self, may_mount: bool) {
+        self.may_mount.store(may_mount, Ordering::Release);
     }
 
     /// Makes later terms reject any disk but `wwid`, unless a WWID is expected already.
@@ -337,6 +346,7 @@ struct Worker {
     current_term: CurrentTerm,
     marks: Arc<AtomicU8>,
     is_twin: Arc<AtomicBool>,
+    may_mount: Arc<AtomicBool>,
     /// Whether a separate thread is reading the log.
     is_reading_log: bool,
     aptpl_consent: AptplConsent,
@@ -508,7 +518,12 @@ impl Worker {
         let transport =
             |purpose| open_disk(&seat, purpose, OPEN_TIMEOUT).map(|disk| Disk { name, ..disk });
         let checked = guards.open(sessions, transport, |why| why.to_string())?;
+        // Read the flag before the host's mounts, so that one of them shows a mount that completes.
+        let may_mount = self.may_mount.load(Ordering::Acquire);
         let (mut ready, _no_warnings) = checked.drain().map_err(|why| why.to_string())?;
+        if may_mount {
+            ready.expect_writes();
+        }
         ready.rehearse_changes();
         let disk = ready.disk();
         let lun = log_region(&self.seat, disk, self.seat.times.command_bound)?;

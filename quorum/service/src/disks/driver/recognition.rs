@@ -17,6 +17,9 @@ use scsi::disk::{Disk, Purpose};
 use std::io::ErrorKind;
 use std::time::Duration;
 
+/// The evidence against a disk that a member finds unreserved.
+const UNRESERVED: &str = "it lacks the owner's reservation";
+
 /// What a node knows about the disk that its membership record names.
 #[derive(Clone, Debug)]
 pub(crate) struct DiskRecord {
@@ -24,6 +27,8 @@ pub(crate) struct DiskRecord {
     pub(crate) name: Option<String>,
     /// The position that the disk's log is known to have reached.
     pub(crate) position: Position,
+    /// Whether the disk stayed unreserved while the cluster had an owner.
+    pub(crate) is_copy: bool,
 }
 
 /// Returns whether a disk's recorded name is a WWID. A disk without one is recorded under the
@@ -43,9 +48,14 @@ pub(crate) fn check_by_log(seat: &Seat, timeout: Duration, is_in_use: bool) -> R
     let lun = log_region(seat, &mut disk, timeout).map_err(|why| format!("{name}: {why}"))?;
     check_log_name(name, &lun, &seat.log_name(), seat.mode)?;
     if is_in_use && is_unreserved(&mut disk)? {
-        return Err(copy(name, "it lacks the owner's reservation"));
+        return Err(copy(name, UNRESERVED));
     }
     Ok(())
+}
+
+/// Returns whether this error of [`check_by_log`] shows that the disk is a copy.
+pub(crate) fn shows_a_copy(why: &str) -> bool {
+    why.contains(UNRESERVED)
 }
 
 impl DiskRecord {
@@ -62,6 +72,10 @@ impl DiskRecord {
             return Ok(());
         }
         check_log_name(&seat.disk, lun, &seat.log_name(), seat.mode)?;
+        // The original still has the reservation of the lost owner.
+        if self.is_copy && is_unreserved(disk)? {
+            return Err(copy(&seat.disk, UNRESERVED));
+        }
         // For a copy with another WWID, see `pinning`. A new log is empty until its first claim.
         let may_be_copy = self.name.as_deref().is_some_and(|name| !is_wwid(name));
         let is_behind = |found| found != Position::START && found < self.position;

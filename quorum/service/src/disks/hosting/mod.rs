@@ -4,6 +4,7 @@
 //!
 //! | file | purpose |
 //! |---|---|
+//! | `boot` | whether the machine has booted since the node last had a peer |
 //! | `hosts` | what the database records about these disks |
 //! | `own_disk` | opening and serving this node's disk |
 //! | `witnesses` | inviting and admitting a witness |
@@ -11,6 +12,7 @@
 //! | `presence` | which machines and disks are up, for alerts |
 //! | `stopping` | moving the only vote away from a node before it is stopped |
 
+mod boot;
 mod hosts;
 mod own_disk;
 mod presence;
@@ -64,6 +66,7 @@ pub(crate) struct Hosting {
     hosts: RefCell<Arc<Hosts>>,
     /// Whether the replica named any hosted disk at the last run.
     is_in_use: bool,
+    has_recorded_boot: bool,
     probes: Probes,
     /// The quorum disk layout that this node last requested, and the time of the request.
     last_request: Option<(Layout, Instant)>,
@@ -112,6 +115,7 @@ impl Hosting {
             own,
             hosts: RefCell::new(Arc::new(hosts)),
             is_in_use,
+            has_recorded_boot: false,
             last_request: None,
             pending_witnesses: Vec::new(),
             stops: Vec::new(),
@@ -292,6 +296,7 @@ impl Part for Hosting {
         cx.node.set_disk_hosts(on_nodes.collect());
         let roster = hosts.roster(cx.identity.fingerprint());
         self.own.poll(roster, self.is_in_use, wait);
+        self.record_passed_boot(cx, wait);
         for one in &hosts.all {
             let mut disk = one.disk.clone();
             // If all nodes have moved, no owner can record their addresses without these disks.

@@ -72,6 +72,14 @@ impl OwnDisk {
         })
     }
 
+    pub(super) fn wwid(&self) -> String {
+        self.settings.label.wwid()
+    }
+
+    pub(super) fn unit(&self) -> Option<&Arc<HostedUnit>> {
+        self.served.as_ref().map(|(unit, _)| unit)
+    }
+
     /// Updates the roster, and opens the disk if the replica names hosted disks (`is_named`) or
     /// this node has searched for its own. The search covers the check before a move, and a replica
     /// that is older than the move.

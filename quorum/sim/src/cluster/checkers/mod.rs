@@ -9,6 +9,7 @@ mod groups;
 mod history;
 mod instances;
 pub(super) mod leases;
+mod lost_changes;
 pub(super) mod old_writes;
 pub(super) mod ordering;
 pub(super) mod outages;
@@ -101,7 +102,8 @@ impl Checkers {
         let moved = replicas::check_move(world, number);
         let done = sets::check_replica_is_committed(world, number);
         let lease = leases::check_right_to_act(world, number);
-        let found = [reads, copies, sets, done, moved, lease];
+        let lost = lost_changes::check_named(world, number);
+        let found = [reads, copies, sets, done, moved, lease, lost];
         Self::record_violations(world, found.into_iter().flatten());
     }
 

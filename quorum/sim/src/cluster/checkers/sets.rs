@@ -45,6 +45,10 @@ pub(super) fn check_replica_is_committed(world: &mut World, number: u8) -> Optio
     if position == Position::START || world.truth.database.knows(position) {
         return None;
     }
+    // A node that has not heard of a recovery may still catch up with the history before it.
+    if !is_member && world.truth.was_committed(node.copy().database().standing()) {
+        return None;
+    }
     let is_first = before == Position::START && !is_member;
     let history = &mut world.checkers.history;
     let excuse = if is_first && history.has_read(number, position) {

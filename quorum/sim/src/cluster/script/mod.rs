@@ -59,6 +59,8 @@
 //! parks N              waits until the owner N has handed the disk over
 //! abstains N [M]       N gives up its disks for a recovery requested by M (default: N)
 //! always-releases      later arbiters open even a disk that they found reserved
+//! ignores-pending-mounts   later arbiters do not count a mount that is under way as old writes
+//! multipath            later arbiters have two paths, so the disk admits every registrant
 //! reset   power-loss   resets or power-cycles the disk
 //! lose K               the disk loses its last K writes, and its owner dies
 //! ```
@@ -318,6 +320,10 @@ impl Script {
             "always-releases" => {
                 world.san.mistake = Some(super::san_runs::SanMistake::AlwaysReleases);
             }
+            "ignores-pending-mounts" => {
+                world.san.mistake = Some(super::san_runs::SanMistake::IgnoresPendingMounts);
+            }
+            "multipath" => (world.san.paths, world.san.is_map) = (2, true),
             "keep-disk" => world.save_disk_image(),
             "put-back" => world.restore_disk_image()?,
             "from-disk" => world.start_from_disk(place(0)?),

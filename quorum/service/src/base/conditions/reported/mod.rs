@@ -7,6 +7,7 @@ pub(crate) mod followed;
 pub(crate) mod host_rule;
 pub(crate) mod late_profile;
 pub(crate) mod log_damage;
+pub(crate) mod lost_changes;
 pub(crate) mod network;
 pub(crate) mod overdue;
 pub(crate) mod quorum_disk;
@@ -44,6 +45,7 @@ pub(crate) enum Reporter {
     Evidence,
     Profile,
     Networks,
+    Replica,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -64,6 +66,7 @@ pub(crate) enum NodeFault {
     Overdue(overdue::Fault),
     LateProfile(late_profile::Fault),
     Network(network::Fault),
+    LostChanges(lost_changes::Fault),
     /// A fault that a later version reports.
     Unknown,
     /// A fault whose `reason` is the name of the resource type that found it.
@@ -90,6 +93,7 @@ impl NodeFault {
             Self::Overdue(fault) => fault.probe.declaration().kind,
             Self::LateProfile(_) => Kind::ProfileChanging,
             Self::Network(_) => Kind::NetworkLost,
+            Self::LostChanges(_) => Kind::ChangesLost,
             Self::Unknown => Kind::Unrecognized,
         }
     }
@@ -112,6 +116,7 @@ impl NodeFault {
             Self::Overdue(fault) => fault,
             Self::LateProfile(fault) => fault,
             Self::Network(fault) => fault,
+            Self::LostChanges(fault) => fault,
             Self::Unknown => &Unknown,
         }
     }
@@ -135,6 +140,7 @@ impl NodeFault {
             | Self::SlowDisk(_)
             | Self::LateProfile(_)
             | Self::Network(_)
+            | Self::LostChanges(_)
             | Self::Unknown => {
                 return None;
             }
