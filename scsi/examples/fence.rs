@@ -1,14 +1,19 @@
-//! `fence DISK OWN_KEY VICTIM_KEY`: joins a disk, and shuts another host out of it.
+//! `fence DISK OWN_KEY VICTIM_KEY [--accept-no-aptpl]`: joins a disk, and shuts another host out.
 #![expect(clippy::print_stdout, reason = "an example")]
 
 use scsi::{Access, FenceOutcome, SharedDisk};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let [_, name, own, victim] = &std::env::args().collect::<Vec<_>>()[..] else {
-        return Err("usage: fence DISK OWN_KEY VICTIM_KEY".into());
+    let (consent, arguments): (Vec<_>, Vec<_>) =
+        std::env::args().partition(|word| word == "--accept-no-aptpl");
+    let [_, name, own, victim] = &arguments[..] else {
+        return Err("usage: fence DISK OWN_KEY VICTIM_KEY [--accept-no-aptpl]".into());
     };
     let (own, victim) = (own.parse()?, victim.parse()?);
     let mut disk = SharedDisk::open(name, &Access::from_env())?;
+    if !consent.is_empty() {
+        disk = disk.accept_no_aptpl();
+    }
     // A host that has joined before calls `resume`, which fails if it was fenced itself.
     let mut host = disk.register(own)?;
     if host.fence(victim)? != FenceOutcome::Removed {

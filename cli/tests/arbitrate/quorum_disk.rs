@@ -5,8 +5,12 @@ use crate::lateness::retry_if_late;
 use std::process::{Command, Output};
 
 impl World {
-    /// Runs the agent on `node` through its `QuorumDisk` link.
     fn run_agent(&self, node: u8, action: &str, disk: Option<&str>) -> Output {
+        self.agent(node, action, disk).output().unwrap()
+    }
+
+    /// Returns the command that runs the agent on `node` through its `QuorumDisk` link.
+    fn agent(&self, node: u8, action: &str, disk: Option<&str>) -> Command {
         let link = self.file("QuorumDisk");
         if !link.exists() {
             std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_qctl"), &link).unwrap();
@@ -20,7 +24,7 @@ impl World {
         if let Some(disk) = disk {
             agent.env("OCF_RESKEY_disk", disk);
         }
-        agent.output().unwrap()
+        agent
     }
 
     fn agent_exit_code(&self, node: u8, action: &str) -> i32 {
@@ -91,4 +95,22 @@ fn configuration_errors_use_ocf_exit_codes() {
     let metadata = world.run_agent(1, "meta-data", None);
     assert_eq!(metadata.status.code(), Some(0));
     assert!(metadata.stdout.starts_with(b"<?xml"));
+}
+
+#[test]
+fn the_parameter_mode_chooses_the_protocol() {
+    retry_if_late(|| {
+        let world = World::new();
+        let run = |action, mode| {
+            let mut agent = world.agent(1, action, Some(&world.disk(1)));
+            let output = agent.env("OCF_RESKEY_mode", mode).output().unwrap();
+            output.status.code()
+        };
+        assert_eq!(run("validate-all", "scsi3"), Some(6));
+        for (mode, registrations) in [("pr", 1), ("scsi2", 0)] {
+            assert_eq!(run("start", mode), Some(0));
+            assert_eq!(world.registrations(), registrations);
+            assert_eq!(run("stop", mode), Some(0));
+        }
+    });
 }

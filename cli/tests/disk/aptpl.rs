@@ -1,5 +1,5 @@
-//! APTPL applies to the whole disk. Every REGISTER must preserve the setting unless the user
-//! overrides it.
+//! APTPL applies to the whole disk. `register` switches it on, and every other REGISTER preserves
+//! the setting, unless the user overrides that.
 
 use super::world::World;
 use crate::shown::CliFixture as _;
@@ -15,9 +15,9 @@ const MOVE_TO_C_OPTIONS: &str =
     "--to iqn.2026-01.invalid.emulated:c,i,0x800000000001 --target-port 1";
 
 #[test]
-fn every_verb_that_registers_keeps_aptpl() {
+fn every_other_verb_that_registers_keeps_aptpl() {
     for was_on in [true, false] {
-        let option = if was_on { "--aptpl" } else { "" };
+        let option = if was_on { "" } else { "--no-aptpl" };
         let world = World::after_commands(&[
             &format!("disk pr register emu:q?nexus=a --key 0xa {option}"),
             "disk pr reserve emu:q?nexus=a --type we",
@@ -34,7 +34,12 @@ fn every_verb_that_registers_keeps_aptpl() {
             "pr register emu:q?nexus=d --key 0x5143484500000001",
             "check emu:q?nexus=e --cleanup",
         ] {
-            assert_eq!(world.code(&format!("disk {line}")), 0, "{line}");
+            let option = if line.contains(" register ") {
+                option
+            } else {
+                ""
+            };
+            assert_eq!(world.code(&format!("disk {line} {option}")), 0, "{line}");
             assert_eq!(world.has_aptpl("q"), was_on, "{line}");
         }
     }
@@ -42,7 +47,7 @@ fn every_verb_that_registers_keeps_aptpl() {
 
 #[test]
 fn an_existing_key_switches_aptpl_on_and_off() {
-    let world = World::after_commands(&["disk pr register emu:q?nexus=a --key 0xa"]);
+    let world = World::after_commands(&["disk pr register emu:q?nexus=a --key 0xa --no-aptpl"]);
     for verb in ["register --key 0xa", "repair --yes"] {
         world.run_pr(&format!("{verb} emu:q?nexus=a --aptpl"));
         assert!(world.has_aptpl("q"), "{verb}");
@@ -56,8 +61,8 @@ fn an_existing_key_switches_aptpl_on_and_off() {
 
 #[test]
 fn an_existing_key_switches_aptpl_on_where_nexuses_are_not_reported() {
-    let world = World::after_commands(&["disk pr register emu:q?nexus=a --key 0xa"]);
-    let mut register = world.qctl("disk pr register emu:q?nexus=a --key 0xa --aptpl");
+    let world = World::after_commands(&["disk pr register emu:q?nexus=a --key 0xa --no-aptpl"]);
+    let mut register = world.qctl("disk pr register emu:q?nexus=a --key 0xa");
     register.args(["--fault", "opcode 5e/03: sense 05/24/00"]);
     let output = register.output().unwrap();
     assert!(output.status.success(), "{}", world.show(&output));
@@ -73,4 +78,21 @@ fn a_target_that_keeps_aptpl_against_the_request_is_reported() {
         .output()
         .unwrap();
     assert_eq!(output.status.code(), Some(112), "{}", world.show(&output));
+}
+
+#[test]
+fn a_disk_without_aptpl_needs_consent() {
+    let world = World::new();
+    let register = "disk pr register emu:q?nexus=a&behaviour=tgt --key 0xa";
+    let (refusal, code) = world.document(register);
+    assert_eq!(code, 9);
+    assert!(
+        refusal["error"]["next"]
+            .to_string()
+            .contains("--accept-no-aptpl")
+    );
+    assert_eq!(world.state("q"), "none:");
+    for consent in ["--accept-no-aptpl", "--no-aptpl"] {
+        assert_eq!(world.code(&format!("{register} {consent}")), 0, "{consent}");
+    }
 }

@@ -4,6 +4,7 @@
 use super::world::World;
 use crate::shown::CliFixture as _;
 use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output, Stdio};
 
 impl World {
@@ -13,7 +14,9 @@ impl World {
         if !link.exists() {
             std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_qctl"), &link).unwrap();
         }
+        // Only `list_in_pacemaker` provides a `crm_node`.
         let mut agent = Command::new(link)
+            .env("PATH", self.directory())
             .env("QCTL_HOST_FILES", self.directory().join(host))
             .current_dir(self.directory())
             .stdin(Stdio::piped())
@@ -29,6 +32,13 @@ impl World {
             .write_all(input.as_bytes())
             .unwrap();
         agent.wait_with_output().unwrap()
+    }
+
+    /// Makes `crm_node --list` print these nodes.
+    fn list_in_pacemaker(&self, nodes: &str) {
+        let script = format!("#!/bin/sh\nfor node in {nodes}; do echo 1 $node member; done\n");
+        let path = self.write("crm_node", script.as_bytes());
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
     }
 
     /// Runs the agent and asserts its exit code and message.
@@ -155,14 +165,83 @@ fn the_watchdog_resets_a_node_that_is_cut_off_and_no_other() {
 }
 
 #[test]
-fn unfencing_keeps_aptpl_and_switches_it_on_again() {
+fn unfencing_switches_aptpl_on_and_monitor_reports_when_it_is_off() {
     let world = World::new();
     world.assert_fence_result("a", "action=on\nplug=a", 0, "");
-    assert!(!world.has_aptpl("q1"));
-    world.assert_fence_result("a", "action=on\nplug=a\naptpl=1", 0, "");
-    assert!(world.has_aptpl("q1"), "the key was registered already");
-    world.assert_fence_result("b", "action=on\nplug=b", 0, "");
     assert!(world.has_aptpl("q1") && world.has_aptpl("q2"));
+    world.run_pr("repair emu:q2?nexus=a --no-aptpl --yes");
+    world.assert_fence_result("a", "action=monitor", 1, "APTPL is off on emu:q2");
+    world.assert_fence_result("a", "action=on\nplug=a\naptpl=0", 0, "");
+    assert!(world.has_aptpl("q2"), "the key was registered already");
+    world.assert_fence_result("a", "action=monitor", 0, "");
+}
+
+#[test]
+fn a_disk_without_aptpl_needs_consent_but_a_cluster_that_has_it_keeps_its_failover() {
+    let world = World::new();
+    let run = |host: &str, lines: &str, code, expected| {
+        let lines = format!("devices=emu:t?nexus={host}&behaviour=tgt\n{lines}");
+        world.assert_fence_result(host, &lines, code, expected);
+    };
+    run("a", "action=on\nplug=a", 1, "accept_no_aptpl=1");
+    run("a", "action=monitor", 1, "accept_no_aptpl=1");
+    run("a", "action=on\nplug=a\naccept_no_aptpl=\"1\"", 0, "");
+    run("b", "action=on\nplug=b", 0, "");
+    run("b", "action=off\nplug=a", 0, "");
+    run("b", "action=monitor", 1, "accept_no_aptpl=1");
+    run("b", "action=monitor\naccept_no_aptpl=yes", 0, "");
+}
+
+#[test]
+fn only_a_known_node_is_reported_as_fenced() {
+    for source in ["nodes", "pacemaker", "none"] {
+        let world = World::new();
+        if source == "pacemaker" {
+            world.list_in_pacemaker("a b c");
+        }
+        let nodes = if source == "nodes" { "nodes=a,b,c" } else { "" };
+        let run = |host: &str, action: &str, node: &str, code, expected| {
+            let lines = format!("action={action}\nplug={node}\n{nodes}");
+            world.assert_fence_result(host, &lines, code, expected);
+        };
+        run("a", "on", "a", 0, "");
+        run("a", "off", "A", 1, "no known node");
+        run("b", "on", "b", 0, "");
+        for name in ["B", "b.example.com", "2", "b\nkey=0xbad"] {
+            run("a", "off", name, 1, "may still write");
+            run("a", "status", name, 1, "may still write");
+            run("observer", "status", name, 1, "may still write");
+        }
+        run("a", "status", "b", 0, "");
+        run("a", "off", "\"b\"", 0, "");
+        run("a", "status", "b", 2, "");
+        // This node has never been unfenced.
+        run("a", "off", "c", i32::from(source == "none"), "");
+    }
+}
+
+#[test]
+fn without_nodes_the_key_of_another_cluster_is_found_through_pacemaker() {
+    let world = World::new();
+    world.list_in_pacemaker("a b");
+    for (host, cluster) in [("a", ""), ("b", ""), ("x", "other")] {
+        let on = format!("action=on\nplug={host}\ncluster={cluster}");
+        world.assert_fence_result(host, &on, 0, "");
+    }
+    for action in ["monitor", "off\nplug=b"] {
+        let lines = format!("action={action}");
+        world.assert_fence_result("a", &lines, 1, "not of this cluster");
+    }
+}
+
+#[test]
+fn parameters_are_validated_and_verbose_shows_the_commands() {
+    let world = World::new();
+    world.assert_fence_result("a", "action=validate-all\nkey=1f", 0, "");
+    world.assert_fence_result("a", "action=validate-all\nkey=zz", 1, "not a valid");
+    let on = world.output("pacemaker fence -v -a -o validate-all -d emu:q");
+    assert!(on.status.success(), "{}", world.show(&on));
+    world.assert_fence_result("a", "action=on\nplug=a\nverbose=1", 0, "cdb 5f 00");
 }
 
 #[test]
@@ -170,7 +249,8 @@ fn a_node_is_fenced_on_a_disk_without_preempt_and_abort() {
     let world = World::new();
     let run = |host: &str, action: &str, node: &str, code| {
         let lines =
-            format!("devices=emu:t?nexus={host}&behaviour=tgt\naction={action}\nplug={node}");
+            format!("devices=emu:t?nexus={host}&behaviour=tgt\naction={action}\nplug={node}")
+                + "\naccept_no_aptpl=1";
         world.assert_fence_result(host, &lines, code, "");
     };
     run("a", "on", "a", 0);
@@ -194,7 +274,8 @@ fn a_key_from_another_agent_fails_off_status_and_monitor_until_it_is_removed() {
         );
     }
     world.assert_fence_result("a", "action=off\nkey=666e0001", 0, "");
-    world.assert_fence_result("a", "action=off\nplug=b\ndelay=0.01\npower_wait=0", 0, "");
+    let off = "action=off\nplug=b\nnodes=a,b\ndelay=0.01\npower_wait=0";
+    world.assert_fence_result("a", off, 0, "");
     world.assert_fence_result(
         "a",
         "action=off\nplug=b\ndelay=soon",
@@ -219,7 +300,9 @@ fn a_lost_reservation_is_explained_and_resets_no_node() {
     let world = World::new();
     world.assert_fence_result("a", "action=on\nplug=a", 0, "");
     world.run_pr("clear emu:q1?nexus=a --yes");
-    world.assert_fence_result("a", "action=monitor", 1, "has no reservation");
+    for action in ["monitor", "status\nplug=b\nnodes=a,b", "status\nplug=a"] {
+        world.assert_fence_result("a", &format!("action={action}"), 1, "has no reservation");
+    }
     let mut check = world.qctl("pacemaker check");
     assert!(
         check

@@ -8,11 +8,12 @@ use insta::assert_snapshot;
 /// Creates a disk reserved by the session `old`, which has the same key as the nexus `a`. The nexus
 /// `c` belongs to another host.
 fn held_by_an_old_session(behaviour: &str, kind: &str) -> World {
+    const ACCEPT: &str = "--accept-no-aptpl";
     World::after_commands(&[
-        &format!("disk pr register emu:q?nexus=old&behaviour={behaviour} --key 0xa"),
+        &format!("disk pr register emu:q?nexus=old&behaviour={behaviour} --key 0xa {ACCEPT}"),
         &format!("disk pr reserve emu:q?nexus=old --type {kind} --key 0xa"),
-        "disk pr register emu:q?nexus=c --key 0xc",
-        "disk pr register emu:q?nexus=a --key 0xa",
+        &format!("disk pr register emu:q?nexus=c --key 0xc {ACCEPT}"),
+        &format!("disk pr register emu:q?nexus=a --key 0xa {ACCEPT}"),
     ])
 }
 
@@ -98,7 +99,7 @@ fn a_reservation_that_stays_with_an_unknown_nexus_ends_with_36() {
         assert_eq!(code, 36, "{document:#}");
         assert!(document["error"]["next"].to_string().contains("--own-key"));
     }
-    world.run_pr("register emu:q?nexus=a --key 0xa");
+    world.run_pr("register emu:q?nexus=a --key 0xa --accept-no-aptpl");
     world.run_pr("preempt emu:q?nexus=a --own-key --key 0xa --no-abort --yes");
     world.run_pr("unregister emu:q?nexus=a --key 0xa");
     assert_eq!(world.code("disk pr holder emu:q?nexus=a"), 36);
@@ -135,8 +136,10 @@ fn key_zero_takes_over_an_all_registrants_reservation() {
 
 #[test]
 fn the_old_key_is_named_where_the_disk_does_not_report_it() {
-    let world = World::after_commands(&["disk pr register emu:q?nexus=a&behaviour=tgt --key 0xa"]);
-    let line = "disk pr register emu:q?nexus=a --key 0xb --replace";
+    let world = World::after_commands(&[
+        "disk pr register emu:q?nexus=a&behaviour=tgt --key 0xa --accept-no-aptpl",
+    ]);
+    let line = "disk pr register emu:q?nexus=a --key 0xb --replace --accept-no-aptpl";
     assert!(world.run(line).contains("--old-key"));
     assert_eq!(world.code(&format!("{line} --old-key 0xf")), 24);
     assert_eq!(world.code(&format!("{line} --old-key 0xa")), 0);

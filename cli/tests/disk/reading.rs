@@ -258,7 +258,9 @@ fn show_prints_json() {
 
 #[test]
 fn show_lists_the_missing_capabilities_of_an_old_unit() {
-    let world = World::after_commands(&["disk pr register emu:q?nexus=a&behaviour=tgt --key 0xa"]);
+    let world = World::after_commands(&[
+        "disk pr register emu:q?nexus=a&behaviour=tgt --key 0xa --accept-no-aptpl",
+    ]);
     assert_snapshot!(world.run("disk show emu:q?nexus=a"), @r"
     emu:q?nexus=a  QCTL EMULATED DISK  serial EMU-SERIAL  wwid naa.WWID
     size        64.0 MiB (131072 blocks of 512 bytes)

@@ -119,9 +119,8 @@ fn changing_the_key_requires_replace() {
     ");
     assert_snapshot!(world.run("disk pr register emu:q?nexus=a --key 0xb --replace"), @r"
     emu:q?nexus=a  QCTL EMULATED DISK  serial EMU-SERIAL  wwid naa.WWID
-    emu:q?nexus=a  PR REGISTER key 0xa new 0xb: done
+    emu:q?nexus=a  PR REGISTER key 0xa new 0xb APTPL: done
     note        emulated, behaviour standard: reservations apply only to processes on this host
-    note        without --aptpl a power loss of the target removes the registrations
     changed
       - 0xa  iqn.2026-01.invalid.emulated:a,i,0x800000000001>1
       + 0xb  iqn.2026-01.invalid.emulated:a,i,0x800000000001>1
@@ -134,9 +133,8 @@ fn changing_the_key_requires_replace() {
     ");
     assert_snapshot!(world.run("disk pr register emu:q?nexus=a --key 0xc --ignore-existing"), @r"
     emu:q?nexus=a  QCTL EMULATED DISK  serial EMU-SERIAL  wwid naa.WWID
-    emu:q?nexus=a  PR REGISTER AND IGNORE EXISTING KEY new 0xc: done
+    emu:q?nexus=a  PR REGISTER AND IGNORE EXISTING KEY new 0xc APTPL: done
     note        emulated, behaviour standard: reservations apply only to processes on this host
-    note        without --aptpl a power loss of the target removes the registrations
     changed
       - 0xb  iqn.2026-01.invalid.emulated:a,i,0x800000000001>1
       + 0xc  iqn.2026-01.invalid.emulated:a,i,0x800000000001>1
@@ -157,7 +155,7 @@ fn unregister_takes_the_reservation_with_it() {
     ]);
     assert_snapshot!(world.run("disk pr unregister emu:q?nexus=a"), @r"
     emu:q?nexus=a  QCTL EMULATED DISK  serial EMU-SERIAL  wwid naa.WWID
-    emu:q?nexus=a  PR REGISTER key 0xa new 0: done
+    emu:q?nexus=a  PR REGISTER key 0xa new 0 APTPL: done
     note        emulated, behaviour standard: reservations apply only to processes on this host
     changed
       - 0xa  iqn.2026-01.invalid.emulated:a,i,0x800000000001>1
@@ -177,7 +175,9 @@ fn unregister_takes_the_reservation_with_it() {
 
 #[test]
 fn disk_without_full_status_requires_the_key_option() {
-    let world = World::after_commands(&["disk pr register emu:q?nexus=a&behaviour=tgt --key 0xa"]);
+    let world = World::after_commands(&[
+        "disk pr register emu:q?nexus=a&behaviour=tgt --key 0xa --accept-no-aptpl",
+    ]);
     assert_snapshot!(world.run("disk pr unregister emu:q?nexus=a"), @r"
     error: emu:q?nexus=a does not report which nexus registered which key, so this host's key is unknown
       next: use --key to specify the key that this host registered
@@ -258,7 +258,7 @@ fn the_holder_moves_its_reservation_to_another_nexus() {
     registered  1 nexus
       0xa                 iqn.2026-01.invalid.emulated:a,i,0x800000000001>1  holder  this host, emu:q?nexus=a
     would send
-      emu:q?nexus=a  PR REGISTER AND MOVE key 0xa new 0xb to iqn.2026-01.invalid.emulated:b,i,0x800000000001>1
+      emu:q?nexus=a  PR REGISTER AND MOVE key 0xa new 0xb to iqn.2026-01.invalid.emulated:b,i,0x800000000001>1 APTPL
     impact
       this host (0xa) loses the reservation: Write Exclusive (we), held by 0xa
     note        emulated, behaviour standard: reservations apply only to processes on this host
@@ -269,7 +269,7 @@ fn the_holder_moves_its_reservation_to_another_nexus() {
     ");
     assert_snapshot!(world.run(&format!("disk pr move emu:q?nexus=a {to} --unregister --yes")), @r"
     emu:q?nexus=a  QCTL EMULATED DISK  serial EMU-SERIAL  wwid naa.WWID
-    emu:q?nexus=a  PR REGISTER AND MOVE key 0xa new 0xb to iqn.2026-01.invalid.emulated:b,i,0x800000000001>1 UNREG: done
+    emu:q?nexus=a  PR REGISTER AND MOVE key 0xa new 0xb to iqn.2026-01.invalid.emulated:b,i,0x800000000001>1 UNREG APTPL: done
     note        emulated, behaviour standard: reservations apply only to processes on this host
     changed
       - 0xa  iqn.2026-01.invalid.emulated:a,i,0x800000000001>1
@@ -296,9 +296,8 @@ fn spec_initiator_registers_another_port_too() {
     let line = format!("disk pr register emu:q?nexus=a --key 0xa --spec-initiator {other}");
     assert_snapshot!(world.run(&line), @r"
     emu:q?nexus=a  QCTL EMULATED DISK  serial EMU-SERIAL  wwid naa.WWID
-    emu:q?nexus=a  PR REGISTER key 0 new 0xa SPEC_I_PT iqn.2026-01.invalid.emulated:b,i,0x800000000001: done
+    emu:q?nexus=a  PR REGISTER key 0 new 0xa APTPL SPEC_I_PT iqn.2026-01.invalid.emulated:b,i,0x800000000001: done
     note        emulated, behaviour standard: reservations apply only to processes on this host
-    note        without --aptpl a power loss of the target removes the registrations
     changed
       + 0xa  iqn.2026-01.invalid.emulated:a,i,0x800000000001>1
       + 0xa  iqn.2026-01.invalid.emulated:b,i,0x800000000001>1

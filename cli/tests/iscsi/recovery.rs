@@ -160,9 +160,15 @@ fn hung_disk_does_not_delay_listing_the_others() {
 }
 
 fn each_login_is_a_new_nexus(disk: &Disk) {
-    let (code, _, stderr) = disk
-        .hosts
-        .run(1, &["disk", "pr", "register", &disk.url, "--key=0xa"]);
+    let register = [
+        "disk",
+        "pr",
+        "register",
+        &disk.url,
+        "--key=0xa",
+        "--accept-no-aptpl",
+    ];
+    let (code, _, stderr) = disk.hosts.run(1, &register);
     assert_eq!(code, Some(0));
     assert!(
         stderr.contains("warning") && stderr.contains("pr session"),
@@ -172,7 +178,10 @@ fn each_login_is_a_new_nexus(disk: &Disk) {
     assert_eq!(code, Some(24));
     assert!(document["error"]["next"].to_string().contains("new nexus"));
 
-    let verbs = ["register --key 0xb", "reserve --key 0xb --type we"];
+    let verbs = [
+        "register --key 0xb --accept-no-aptpl",
+        "reserve --key 0xb --type we",
+    ];
     let session = [&["disk", "pr", "session", &disk.url], &verbs[..]].concat();
     let (code, _, stderr) = disk.hosts.run(2, &session);
     assert_eq!((code, stderr.as_str()), (Some(0), ""));

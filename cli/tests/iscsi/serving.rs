@@ -217,7 +217,7 @@ fn registrations_with_aptpl_survive_the_target_and_the_others_do_not() {
         let (mut server, url) = serve("0");
         let mut register = vec!["disk", "pr", "register", &url];
         register.extend(["--key=0xabc", "--ignore-existing"]);
-        register.extend(aptpl.then_some("--aptpl"));
+        register.extend((!aptpl).then_some("--no-aptpl"));
         let (code, document, printed) = hosts.run(1, &register);
         assert_eq!(code, Some(0), "{document} {printed}");
         assert!(keys(&url).contains("abc"));

@@ -1,7 +1,7 @@
 //! Keeps one key on all paths of a host, and acts with it.
 //!
-//! Invariant: every REGISTER carries the disk's current APTPL bit unless asked to set it, because
-//! the last one decides for all hosts (SPC-4 5.13.5).
+//! Invariant: registering switches APTPL on, and no REGISTER switches it off, because the last one
+//! decides for all hosts (SPC-4 5.13.5).
 
 use super::fence::{FenceError, Fenced, Fencing, reset_unit};
 use super::own::{self, Attribution};
@@ -47,18 +47,47 @@ pub struct FailedPath {
 }
 
 impl Host<'_> {
-    /// Registers the key on each path that may lack it, and returns the paths that are down. The
-    /// caller reads the result back.
+    /// Registers the key on each path that may lack it, switches APTPL on if the disk has it, and
+    /// returns the paths that are down. The caller reads the registrations back.
     ///
     /// # Errors
-    /// The disk refuses, or all paths are down.
+    /// The disk refuses, all paths are down, or the disk lacks APTPL and that is not accepted.
     pub fn register(
         &mut self,
         existing: ExistingKey,
+        accepts_no_aptpl: bool,
+    ) -> Result<Vec<FailedPath>, DiskError> {
+        let can = self.capabilities()?;
+        let may_have_aptpl = can.aptpl_capable != Support::No;
+        if !may_have_aptpl && !accepts_no_aptpl {
+            return Err(DiskError::NoAptpl);
+        }
+        let registered = self.register_paths(existing, &can, may_have_aptpl);
+        let may_reject_aptpl = may_have_aptpl && registered.as_ref().is_err_and(rejects_register);
+        if may_reject_aptpl && accepts_no_aptpl {
+            return self.register_paths(existing, &can, false);
+        }
+        if may_reject_aptpl && can.aptpl_capable == Support::Unknown {
+            return Err(DiskError::NoAptpl);
+        }
+        let failed = registered?;
+        // Some disks accept the bit and ignore it.
+        if !accepts_no_aptpl
+            && self.capabilities()?.aptpl_active == Support::No
+            && self.state()?.has_key(self.key)
+        {
+            return Err(DiskError::NoAptpl);
+        }
+        Ok(failed)
+    }
+
+    fn register_paths(
+        &mut self,
+        existing: ExistingKey,
+        can: &Capabilities,
         enable_aptpl: bool,
     ) -> Result<Vec<FailedPath>, DiskError> {
         let state = self.state()?;
-        let can = self.capabilities()?;
         let is_active = can.aptpl_active == Support::Yes;
         let switches_on = enable_aptpl && !is_active && can.aptpl_capable == Support::Yes;
         let mut todo = Vec::new();
@@ -74,7 +103,7 @@ impl Host<'_> {
                 }
                 Some(_) | None => {}
             }
-            let mut options = options_keeping(&can, &entries);
+            let mut options = options_keeping(can, &entries);
             options.aptpl |= enable_aptpl;
             todo.push((index, self.attempts(&state, &entries, existing, &options)));
         }
@@ -124,20 +153,13 @@ impl Host<'_> {
     }
 
     /// Checks that every path except the `failed` ones has the key, as far as the disk tells.
-    pub(crate) fn verify_registered(
-        &mut self,
-        failed: &[FailedPath],
-        needs_aptpl: bool,
-    ) -> Result<(), DiskError> {
+    pub(crate) fn verify_registered(&mut self, failed: &[FailedPath]) -> Result<(), DiskError> {
         let state = self.state()?;
         let is_complete = self.paths.iter().enumerate().all(|(index, path)| {
             self.may_have_key(&state, index) || failed.iter().any(|one| one.path == path.name)
         });
         if !is_complete {
             return Err(DiskError::NoEffect("PR REGISTER"));
-        }
-        if needs_aptpl && self.capabilities()?.aptpl_active == Support::No {
-            return Err(DiskError::NoEffect("PR REGISTER with APTPL"));
         }
         Ok(())
     }
@@ -167,9 +189,14 @@ impl Host<'_> {
         }
     }
 
+    /// Removes `victim`'s registrations and ends its queued commands.
+    ///
     /// Until a correction of late 2022, LIO's PREEMPT AND ABORT ended only the commands of the
     /// holder. A disk does not report its kernel, so on LIO a reset follows for any other victim.
-    pub(crate) fn fence(&mut self, victim: Key, is_lio: bool) -> Result<FenceOutcome, DiskError> {
+    ///
+    /// # Errors
+    /// See [`Registrant::fence`](crate::Registrant::fence).
+    pub fn fence(&mut self, victim: Key, is_lio: bool) -> Result<FenceOutcome, DiskError> {
         let key = self.key;
         if victim == key {
             return Err(DiskError::OwnKey);
@@ -279,6 +306,12 @@ pub(crate) fn read_and_prefer(
     let state = route.state();
     route.put_current_first();
     state.map_err(|answer| DiskError::command(Verb::ReadState, answer))
+}
+
+/// Returns whether the disk lacks REGISTER or one of the options that were sent with it.
+fn rejects_register(error: &DiskError) -> bool {
+    matches!(error, DiskError::Command { verb, answer }
+        if **verb != Verb::ReadState && is_rejected_request(answer))
 }
 
 /// Returns the options that keep APTPL, and ALL_TG_PT, which LIO requires to be repeated.

@@ -21,7 +21,7 @@ pub enum ResetScope {
 pub struct RegisterOptions {
     /// APTPL: registrations and reservation survive a power loss of the target. The last
     /// REGISTER decides for all hosts, so the default, `false`, switches it off.
-    /// [`SharedDisk::register`](crate::SharedDisk::register) keeps it.
+    /// [`SharedDisk::register`](crate::SharedDisk::register) switches it on.
     pub aptpl: bool,
     /// ALL_TG_PT: register through every target port at once.
     pub all_target_ports: bool,

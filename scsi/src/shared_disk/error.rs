@@ -44,6 +44,12 @@ pub enum DiskError {
     /// The disk accepted this command, but reading back did not show its effect.
     #[error("{0} had no lasting effect; unless another host undid it, run `qctl disk check`")]
     NoEffect(&'static str),
+    /// The disk lacks APTPL, or ignores it.
+    #[error(
+        "the disk does not keep reservations across a power loss, after which fenced hosts can \
+         write; enable APTPL on the target, or call `accept_no_aptpl`"
+    )]
+    NoAptpl,
     /// The path with this name has another key, which may belong to another program.
     #[error("{0} is registered with another key; use that key, or unregister it first")]
     OtherKey(String),

@@ -27,6 +27,7 @@ use std::time::Duration;
 pub struct SharedDisk {
     disk: Disk,
     access: Access,
+    accepts_no_aptpl: bool,
 }
 
 impl SharedDisk {
@@ -38,7 +39,16 @@ impl SharedDisk {
         Ok(Self {
             disk: disk::internal::open_promptly(name, &access.options(Purpose::Look))?,
             access: access.clone(),
+            accepts_no_aptpl: false,
         })
+    }
+
+    /// Lets [`Self::register`] use a disk without APTPL. A power loss of its target removes the
+    /// reservation, and **fenced hosts can then write again**.
+    #[must_use]
+    pub const fn accept_no_aptpl(mut self) -> Self {
+        self.accepts_no_aptpl = true;
+        self
     }
 
     /// Returns the disk's identity, such as its WWID.
@@ -55,24 +65,22 @@ impl SharedDisk {
         read_and_prefer(&mut self.disk.paths, self.access.timeout)
     }
 
-    /// Registers `key` on every path that works and lacks it. APTPL stays as the disk reports it.
+    /// Registers `key` on every path that works and lacks it. Switches APTPL on for all hosts, so
+    /// that a fence outlasts a power loss of the target.
     ///
     /// **This also lets a fenced host back in.** Call it when the host joins, and use
     /// [`Self::resume`] afterwards.
     ///
     /// # Errors
-    /// No path works, a path has another key, or the disk refuses.
+    /// [`DiskError::NoAptpl`], no path works, a path has another key, or the disk refuses.
     pub fn register(&self, key: Key) -> Result<Registrant, DiskError> {
-        self.connect(key)?.register(false)
+        self.connect(key)?.register(self.accepts_no_aptpl)
     }
 
-    /// Like [`Self::register`], and switches APTPL on for all hosts. Without APTPL, a power loss of
-    /// the target removes the reservation, and fenced hosts can write again.
-    ///
-    /// # Errors
-    /// As for [`Self::register`], or the disk lacks APTPL.
+    /// The name that [`Self::register`] had in version 0.1. It always demands APTPL.
+    #[doc(hidden)]
     pub fn register_with_aptpl(&self, key: Key) -> Result<Registrant, DiskError> {
-        self.connect(key)?.register(true)
+        self.connect(key)?.register(false)
     }
 
     /// Continues with a key that this host registered earlier, without changing the disk.
@@ -185,10 +193,10 @@ impl Registrant {
         Ok(())
     }
 
-    fn register(mut self, enable_aptpl: bool) -> Result<Self, DiskError> {
+    fn register(mut self, accepts_no_aptpl: bool) -> Result<Self, DiskError> {
         let mut host = self.host();
-        let failed = host.register(ExistingKey::Refuse, enable_aptpl)?;
-        host.verify_registered(&failed, enable_aptpl)?;
+        let failed = host.register(ExistingKey::Refuse, accepts_no_aptpl)?;
+        host.verify_registered(&failed)?;
         let skipped = failed
             .iter()
             .map(|one| format!("{}: {}", one.path, one.answer));

@@ -59,10 +59,10 @@ fn keys(disk: &mut SharedDisk) -> Vec<Key> {
 }
 
 #[test]
-fn a_registration_covers_all_paths_keeps_aptpl_and_outlives_its_handle() {
+fn a_registration_covers_all_paths_switches_aptpl_on_and_outlives_its_handle() {
     let hosts = Hosts::new("");
     let (mut a, b) = (hosts.open("a"), hosts.open("b"));
-    a.register_with_aptpl(A).unwrap();
+    a.register(A).unwrap();
     b.register(B).unwrap();
     assert_eq!(keys(&mut a), [A, A, B, B]);
     assert!(matches!(a.register(B), Err(DiskError::OtherKey(_))));
@@ -142,7 +142,8 @@ fn fencing_keeps_the_type_on_every_kind_of_disk() {
             let [mut disk, other] = ["a", "b"].map(|host| {
                 let file = file.display();
                 let name = format!("emu:{file}?nexus={host}&behaviour={behaviour}&size=1M");
-                SharedDisk::open(&name, &hosts.access(host)).unwrap()
+                let disk = SharedDisk::open(&name, &hosts.access(host));
+                disk.unwrap().accept_no_aptpl()
             });
             let mut b = other.register(B).unwrap();
             b.reserve(kind).unwrap();
@@ -207,8 +208,11 @@ fn errors_name_what_stands_in_the_way() {
         open(&file.join("missing"), "a"),
         Err(DiskError::Open(_))
     ));
-    let [a, b, c] = ["a", "b", "c"].map(|host| open(&file, host).unwrap());
-    a.register_with_aptpl(A).unwrap_err();
+    let mut strict = open(&file, "a").unwrap();
+    assert!(matches!(strict.register(A), Err(DiskError::NoAptpl)));
+    assert_eq!(keys(&mut strict), []);
+    let [a, b, c] = ["a", "b", "c"].map(|host| open(&file, host).unwrap().accept_no_aptpl());
+    assert!(matches!(a.register_with_aptpl(A), Err(DiskError::NoAptpl)));
     let mut holder = a.register(A).unwrap();
     holder.reserve(ReservationType::WriteExclusive).unwrap();
     let mut other = b.register(B).unwrap();

@@ -50,7 +50,7 @@ pub const OTHER_TOOLS: &[(&str, &str)] = &[
     ),
     (
         "sg_persist -o -G -S KEY -Z DISK",
-        "qctl disk pr register DISK --key KEY --aptpl",
+        "qctl disk pr register DISK --key KEY",
     ),
     (
         "sg_persist -o -R -K KEY -T 5 DISK",

@@ -8,13 +8,14 @@ use super::session::Session;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
 use scsi::disk::AccessMethod;
+use scsi::internal::admission::Defect;
 use scsi::reservation::{Capabilities, Support};
 
 /// The options of a command that sends REGISTER.
 #[derive(clap::Args, Clone, Copy, Debug, Default)]
 pub(crate) struct AptplArgs {
     /// Switch APTPL on: all hosts' registrations and the reservation survive a power loss of the
-    /// target. By default the disk's present state is kept
+    /// target. That is the default of `register`; other commands keep the disk's present state
     #[arg(long)]
     aptpl: bool,
     /// Switch APTPL off, for all hosts
@@ -33,6 +34,25 @@ pub(crate) struct Aptpl {
 }
 
 impl AptplArgs {
+    /// Like [`Self::resolve`], but switches APTPL on by default, and refuses a disk that lacks it.
+    pub(crate) fn resolve_for_new_key(
+        self,
+        session: &mut Session,
+        accepts_no_aptpl: bool,
+    ) -> Result<Aptpl, Failure> {
+        let resolved = self.resolve(session)?;
+        match resolved.capabilities.aptpl_capable {
+            _ if resolved.requested.is_some() => Ok(resolved),
+            Support::No | Support::Unknown if accepts_no_aptpl => Ok(resolved),
+            Support::No => Err(missing_error(session.name(), "--accept-no-aptpl")),
+            Support::Yes | Support::Unknown => Ok(Aptpl {
+                bit: true,
+                requested: Some(true),
+                ..resolved
+            }),
+        }
+    }
+
     /// Reads the disk's state and chooses the value of the APTPL bit. Fails if the user's request
     /// cannot be met.
     pub(crate) fn resolve(self, session: &mut Session) -> Result<Aptpl, Failure> {
@@ -103,6 +123,18 @@ impl Aptpl {
         }
         Ok(())
     }
+}
+
+/// Returns the refusal of a disk without APTPL. `consent` is what the user types to accept it.
+pub(crate) fn missing_error(disk: &str, consent: &str) -> Failure {
+    Failure::new(
+        Exit::Unsupported,
+        format!("{disk} {}", Defect::NoAptpl),
+        format!(
+            "enable APTPL on the target, or add {consent}; a power loss of the target then opens \
+             the disk to every host, including fenced ones"
+        ),
+    )
 }
 
 /// Returns the error for an option that this disk does not support.

@@ -270,7 +270,7 @@ fn aptpl_failure(session: &mut Session, change: &Change, after: &Condition) -> O
     let mut failure = read_back_mismatch(&why, disk);
     failure.next = format!(
         "qctl disk pr capabilities {}   (unless another host registered without APTPL, \
-         this target ignores APTPL and is unfit as a quorum disk)",
+         this target ignores APTPL and is unfit as a quorum disk; --no-aptpl accepts that)",
         quoted(disk)
     );
     Some(failure)

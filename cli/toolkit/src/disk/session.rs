@@ -482,12 +482,12 @@ fn no_paths_error(name: &str) -> Failure {
 
 /// Sessions for the tests of this crate.
 #[cfg(test)]
-pub(super) mod sessions {
+pub(crate) mod sessions {
     use super::*;
     use std::path::{Path, PathBuf};
 
     /// Creates an empty directory for one test.
-    pub(in crate::disk) fn create_test_dir(name: &str) -> PathBuf {
+    pub(crate) fn create_test_dir(name: &str) -> PathBuf {
         let path = std::env::temp_dir().join(format!("qctl-{name}-{}", std::process::id()));
         drop(std::fs::remove_dir_all(&path));
         std::fs::create_dir_all(&path).unwrap();
@@ -495,7 +495,7 @@ pub(super) mod sessions {
     }
 
     /// Opens one emulated disk through several nexuses.
-    pub(in crate::disk) fn open_multipath_session(directory: &Path, nexuses: &[&str]) -> Session {
+    pub(crate) fn open_multipath_session(directory: &Path, nexuses: &[&str]) -> Session {
         let mut disks = nexuses.iter().map(|nexus| {
             let name = format!("emu:{}?nexus={nexus}", directory.join("q").display());
             scsi::disk::open(&name, &Options::default()).unwrap()

@@ -32,15 +32,25 @@ pub(super) const FENCE_AGENT_XML: &str = r#"<?xml version="1.0" ?>
 <content type="string"/>
 <shortdesc lang="en">Name of the cluster: where two clusters share a disk array, their keys differ by it</shortdesc>
 </parameter>
+<parameter name="accept_no_aptpl" unique="0" required="0">
+<getopt mixed="--accept-no-aptpl"/>
+<content type="boolean" default="0"/>
+<shortdesc lang="en">Use disks that lose their keys in a power loss, after which fenced nodes can write</shortdesc>
+</parameter>
 <parameter name="aptpl" unique="0" required="0">
 <getopt mixed="-a, --aptpl"/>
 <content type="boolean" default="0"/>
-<shortdesc lang="en">Registrations outlast a power loss of the disk</shortdesc>
+<shortdesc lang="en">Has no effect, because APTPL is on wherever a disk has it</shortdesc>
+</parameter>
+<parameter name="verbose" unique="0" required="0">
+<getopt mixed="-v, --verbose"/>
+<content type="boolean" default="0"/>
+<shortdesc lang="en">Print every command that is sent to a disk</shortdesc>
 </parameter>
 <parameter name="nodes" unique="0" required="0">
 <getopt mixed="--nodes=[nodes]"/>
 <content type="string"/>
-<shortdesc lang="en">All nodes of the cluster, by name or as 0xKEY, separated by commas; any other key fails off and monitor</shortdesc>
+<shortdesc lang="en">All nodes of the cluster, by name or as 0xKEY, separated by commas; by default, those that Pacemaker lists</shortdesc>
 </parameter>
 <parameter name="delay" unique="0" required="0">
 <getopt mixed="--delay=[seconds]"/>
@@ -81,6 +91,11 @@ pub(super) const QUORUM_DISK_AGENT_XML: &str = r#"<?xml version="1.0"?>
 <longdesc lang="en">The name of the cluster. Nodes with another name are foreign to each other.</longdesc>
 <shortdesc lang="en">Cluster name</shortdesc>
 <content type="string" default="qctl"/>
+</parameter>
+<parameter name="mode" unique="0" required="0">
+<longdesc lang="en">The protocol: pr for persistent reservations, or scsi2. Under scsi2 the disk is open to all nodes after each reset and each stop.</longdesc>
+<shortdesc lang="en">Protocol</shortdesc>
+<content type="string" default="pr"/>
 </parameter>
 <parameter name="profile" unique="0" required="0">
 <longdesc lang="en">The times that arbitration goes by: classic, medium, default or fast.</longdesc>

@@ -12,7 +12,7 @@
 //! | [`parameters`] | the fence agent's parameters, from standard input or options |
 //! | [`fence`] | the fence agent's actions on a disk, and their verification |
 //! | [`note`] | records where this node was unfenced, so that it can detect being fenced |
-//! | [`strangers`] | finds keys that are not of this cluster |
+//! | [`strangers`] | which nodes and keys are of this cluster |
 //! | [`quorum_disk`] | the resource agent |
 //! | [`metadata`] | the agents' XML metadata |
 
@@ -39,7 +39,7 @@ Pacemaker finds the agents under their own names, which are links to qctl:
 
 Examples:
   pcs stonith create disks fence_qctl devices=/dev/disk/by-id/wwn-0x5000c5 \\
-      aptpl=1 nodes=a,b pcmk_host_list='a b' meta provides=unfencing
+      nodes=a,b pcmk_host_list='a b' meta provides=unfencing
   fence_qctl --action status --plug b --devices /dev/disk/by-id/wwn-0x5000c5")]
 pub(crate) struct Args<I: clap::Args> {
     #[command(subcommand)]

@@ -2,7 +2,7 @@
 //! from standard input as `NAME=VALUE` lines.
 //!
 //! As in other fence agents, `#` begins a comment, the first `=` ends the name, the last value
-//! wins, and unknown names are ignored.
+//! wins, quotes around a value are removed, and unknown names are ignored.
 
 use crate::common::exit::Failure;
 use crate::pacemaker::host_name;
@@ -34,10 +34,16 @@ pub(super) struct Args {
     /// The cluster's name; nodes of two clusters with one name would share their keys
     #[arg(long, value_name = "NAME")]
     pub(super) cluster: Option<String>,
-    /// Registrations outlast a power loss of the disk
-    #[arg(short = 'a', long)]
-    pub(super) aptpl: bool,
-    /// All nodes of the cluster, by name or as 0xKEY; any other key fails off and monitor
+    /// Use disks that lose their keys in a power loss, after which fenced nodes can write
+    #[arg(long)]
+    pub(super) accept_no_aptpl: bool,
+    /// Has no effect, because APTPL is on wherever a disk has it
+    #[arg(short = 'a', long, hide = true)]
+    aptpl: bool,
+    /// Print every command that is sent, as --trace does
+    #[arg(short = 'v', long)]
+    pub(super) verbose: bool,
+    /// All nodes of the cluster, by name or as 0xKEY [default: those that Pacemaker lists]
     #[arg(long, value_name = "NODES")]
     nodes: Option<String>,
     /// Wait this long before off, so that the other node wins if both fence each other
@@ -71,7 +77,11 @@ impl Args {
         let lines = text.lines().map(str::trim);
         let lines = lines.filter(|line| !line.starts_with('#'));
         for (name, value) in lines.filter_map(|line| line.split_once('=')) {
-            let value = Some(value.to_owned()).filter(|value| !value.is_empty());
+            let unquoted = value
+                .strip_prefix('"')
+                .and_then(|rest| rest.strip_suffix('"'));
+            let value =
+                Some(unquoted.unwrap_or(value).to_owned()).filter(|value| !value.is_empty());
             match name {
                 "action" | "option" => args.action = value,
                 "plug" | "port" => args.plug = value,
@@ -84,11 +94,20 @@ impl Args {
                 "nodes" => args.nodes = value,
                 "delay" => args.delay = value,
                 "power_wait" => args.power_wait = value,
-                "aptpl" => args.aptpl = value.is_some_and(|value| is_true(&value)),
+                "accept_no_aptpl" => args.accept_no_aptpl = value.as_deref().is_some_and(is_true),
+                "verbose" => args.verbose = value.as_deref().is_some_and(is_true),
                 _ => {}
             }
         }
         args
+    }
+
+    /// Checks the form of all parameters, without opening a disk.
+    pub(super) fn validate(&self) -> Result<(), Failure> {
+        self.disks()?;
+        self.given_key()?;
+        self.listed_keys()?;
+        self.waits().map(drop)
     }
 
     /// Returns the names that the configured disks have on this host.
@@ -230,12 +249,12 @@ mod tests {
     fn lines_are_read_as_pacemaker_sends_them() {
         let args = Args::parse_lines(
             "# made by fenced\naction=off\nnodename=b\nport=b2\ndevices=/dev/sda, /dev/sdb\ncrm_feature_set=3.16\nkey=\n\
-             aptpl=1\naction=on\nkey==\nkey=\n",
+             accept_no_aptpl=\"1\"\naction=on\nkey==\nkey=\n",
         );
         assert_eq!(args.action.as_deref(), Some("on"));
         assert_eq!(args.plug.as_deref(), Some("b2"));
         assert_eq!(args.disks().ok().unwrap(), ["/dev/sda", "/dev/sdb"]);
-        assert_eq!((args.key.as_deref(), args.aptpl), (None, true));
+        assert_eq!((args.key.as_deref(), args.accept_no_aptpl), (None, true));
         let portals = Args::parse_lines("devices=iscsi://a,b:1/t/0,/dev/sda");
         assert_eq!(
             portals.disks().ok().unwrap(),

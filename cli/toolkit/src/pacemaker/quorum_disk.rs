@@ -73,6 +73,7 @@ impl Args {
 struct Resource {
     disk: String,
     cluster: Option<String>,
+    mode: Option<String>,
     profile: Option<String>,
     log: Option<String>,
     /// This node's number in the cluster manager.
@@ -95,6 +96,17 @@ impl Resource {
                 "disk=/dev/disk/by-id/wwn-0x5000c5",
             )
         })?;
+        let mode = parameter("mode");
+        if let Some(mode) = mode
+            .as_deref()
+            .filter(|mode| !["pr", "scsi2"].contains(mode))
+        {
+            return Err(Failure::new(
+                OCF_ERR_CONFIGURED,
+                format!("mode={mode} is not a protocol"),
+                "mode=pr, or mode=scsi2 for a disk without persistent reservations",
+            ));
+        }
         let instance = std::env::var("OCF_RESOURCE_INSTANCE").unwrap_or_else(|_| "quorum".into());
         let safe = |letter: char| {
             if letter.is_ascii_alphanumeric() {
@@ -108,6 +120,7 @@ impl Resource {
         Ok(Self {
             disk: with_nexus(disk),
             cluster: parameter("cluster"),
+            mode,
             profile: parameter("profile"),
             log: parameter("log"),
             node: number.filter(|number| *number > 0),
@@ -161,6 +174,7 @@ impl Resource {
                 for (name, option) in SWITCHES {
                     stderr = stderr.replace(option, &format!("{name}=true"));
                 }
+                stderr = stderr.replace("--mode scsi2", "mode=scsi2");
                 return Err(Failure::new(
                     OCF_ERR_GENERIC,
                     format!("failed to acquire the disk: {}", stderr.trim()),
@@ -182,6 +196,7 @@ impl Resource {
         command.args(["arbitrate", "--wait", "--events", "none"]);
         for (option, value) in [
             ("--cluster", &self.cluster),
+            ("--mode", &self.mode),
             ("--profile", &self.profile),
             ("--log", &self.log),
             ("--node", &self.node.map(|node| node.to_string())),

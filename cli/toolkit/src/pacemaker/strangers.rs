@@ -1,54 +1,139 @@
-//! Finds keys under which a node could still write after its own key has been removed.
+//! Decides which nodes and keys are of this cluster.
 //!
-//! A derived key is a hash, so only a list of the nodes shows for certain whether it belongs to
-//! this cluster. Without the parameter `nodes`:
+//! A derived key is a hash, so only a list of the nodes shows whose it is. The list is the
+//! parameter `nodes`, or else Pacemaker's. Without that parameter:
 //!
 //! * a key in another format than this node's is a stranger's;
-//! * any other key may be the victim's, from another `cluster` name, unless the victim is known to
-//!   have used its proper key, or Pacemaker names the key's node.
+//! * a key that is set with the parameter `key` may be the victim's, unless the victim is known to
+//!   have used its proper key. If Pacemaker lists no nodes, the same holds for derived keys.
 
 use super::parameters::Args;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
 use quorum_arbiter::internal::classify::KeyFormat;
+use quorum_arbiter::internal::setup::within;
 use scsi::reservation::{Key, PersistentState};
 use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
+use std::time::Duration;
+
+/// Timeout for listing Pacemaker's nodes. Fencing must not wait for a controller that hangs.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The keys of this cluster's nodes.
+pub(super) enum Members {
+    /// All keys, from the parameter `nodes`.
+    Listed(Vec<Key>),
+    /// The keys that follow from the names that Pacemaker knows.
+    Derived(Vec<Key>),
+    /// Neither source names a node.
+    Unknown,
+}
+
+impl Members {
+    /// Reads the parameter `nodes`, or else asks Pacemaker.
+    pub(super) fn find(args: &Args) -> Result<Self, Failure> {
+        if let Some(keys) = args.listed_keys()? {
+            return Ok(Self::Listed(keys));
+        }
+        let names = within(LISTING_TIMEOUT, pacemaker_nodes).unwrap_or_default();
+        if names.is_empty() {
+            return Ok(Self::Unknown);
+        }
+        let keys = names.iter().map(|name| args.key_of(name));
+        Ok(Self::Derived(keys.collect()))
+    }
+
+    fn contains(&self, key: Key) -> bool {
+        match self {
+            Self::Listed(keys) | Self::Derived(keys) => keys.contains(&key),
+            Self::Unknown => false,
+        }
+    }
+
+    /// Fails unless `plug` names a known node, because the absence of a key that never existed
+    /// proves nothing. `was_seen` says whether the victim's key has been on one of the disks.
+    pub(super) fn refuse_unknown_victim(&self, args: &Args, was_seen: bool) -> Result<(), Failure> {
+        let Some(name) = args.plug.as_deref() else {
+            return Ok(());
+        };
+        let given = args.given_key()?;
+        let is_known = self.contains(args.key_of(name))
+            || given.is_some_and(|key| was_seen || self.contains(key));
+        let (why, next) = match self {
+            _ if is_known => return Ok(()),
+            Self::Unknown if was_seen => return Ok(()),
+            Self::Listed(_) => (
+                "the parameter `nodes` does not list it",
+                "spell the name exactly as in `nodes`, or add the node there",
+            ),
+            Self::Derived(_) => (
+                "Pacemaker does not list it",
+                "spell the name exactly as `crm_node --list` does, or list all nodes in the \
+                 parameter `nodes`",
+            ),
+            Self::Unknown => (
+                "this host has never seen its key, and `crm_node --list` names no nodes",
+                "list all nodes in the parameter `nodes`",
+            ),
+        };
+        Err(Failure::new(
+            Exit::NoSuch,
+            format!("{name} is no known node, so it may still write under another name: {why}"),
+            next,
+        ))
+    }
+}
 
 /// What is known about the keys of this cluster on one disk.
 pub(super) struct ClusterKeys<'a> {
     pub(super) args: &'a Args,
+    pub(super) members: &'a Members,
     pub(super) disk: &'a str,
     /// This node's key, if it has been unfenced.
     pub(super) own: Option<Key>,
 }
 
 impl ClusterKeys<'_> {
-    /// Fails if a key is registered that is not of this cluster.
-    pub(super) fn refuse_strangers(&self, state: &PersistentState) -> Result<(), Failure> {
-        let (listed, given) = (self.args.listed_keys()?, self.args.given_key()?);
+    /// Returns whether `key` counts as that of a node of this cluster.
+    pub(super) fn includes(&self, key: Key) -> bool {
+        let given = self.args.given_key().ok().flatten();
+        let derived = Some(KeyFormat::FenceQctl.software());
         let software = |key| KeyFormat::of(key).map(KeyFormat::software);
-        let usual = self
-            .own
-            .or(given)
-            .map_or(Some(KeyFormat::FenceQctl.software()), software);
-        let is_ours = |key| match &listed {
-            Some(listed) => listed.contains(&key),
-            None => software(key) == usual || Some(key) == given,
-        };
-        self.refuse(&self.others(state, is_ours), "that are not of this cluster")
+        let is_usual = software(key) == self.own.or(given).map_or(derived, software);
+        match self.members {
+            _ if Some(key) == self.own => true,
+            Members::Listed(keys) => keys.contains(&key),
+            _ if Some(key) == given => true,
+            Members::Derived(keys) if software(key) == derived => keys.contains(&key),
+            Members::Derived(_) | Members::Unknown => is_usual,
+        }
     }
 
-    /// Fails if any key could be that of a node whose proper key this node has never seen.
-    pub(super) fn refuse_unattributed(&self, state: &PersistentState) -> Result<(), Failure> {
-        if self.args.listed_keys()?.is_some() || self.others(state, |_| false).is_empty() {
+    /// Fails if a key is registered that is not of this cluster.
+    pub(super) fn refuse_strangers(&self, state: &PersistentState) -> Result<(), Failure> {
+        let strangers = self.others(state, |key| self.includes(key));
+        self.refuse(&strangers, "that are not of this cluster")
+    }
+
+    /// Fails if the node whose key is absent may write under one of the remaining keys. `was_seen`
+    /// says whether its key has been on this disk.
+    pub(super) fn refuse_other_keys_of_victim(
+        &self,
+        state: &PersistentState,
+        was_seen: bool,
+    ) -> Result<(), Failure> {
+        self.refuse_strangers(state)?;
+        // The parameter `key` may have been set after the node was unfenced.
+        let derived = self.args.plug.as_deref().map(|name| self.args.key_of(name));
+        if let Some(key) = derived.filter(|key| state.has_key(*key)) {
+            return self.refuse(&[key].into(), "that follow from the node's name");
+        }
+        if was_seen {
             return Ok(());
         }
-        let known = Vec::from_iter(pacemaker_nodes().iter().map(|node| self.args.key_of(node)));
-        self.refuse(
-            &self.others(state, |key| known.contains(&key)),
-            "that belong to no known node",
-        )
+        let unattributed = self.others(state, |key| self.members.contains(key));
+        self.refuse(&unattributed, "that belong to no known node")
     }
 
     fn others(&self, state: &PersistentState, is_ours: impl Fn(Key) -> bool) -> BTreeSet<Key> {

@@ -18,11 +18,12 @@ use scsi::wire::transport_id::TransportId;
 Registers the same key on every path of this host. A path that already has this
 key is skipped. A path that has a different key requires --replace.
 
-APTPL applies to the whole disk, and is unchanged unless --aptpl or --no-aptpl
-is given. Both options also work with a key that is already registered.
+APTPL, which keeps the keys through a power loss of the target, is switched on
+for the whole disk, even if the key is already registered. A disk without APTPL
+requires --accept-no-aptpl.
 
 Examples:
-  qctl disk pr register /dev/sdb --key 0x1a2b --aptpl
+  qctl disk pr register /dev/sdb --key 0x1a2b
   qctl disk pr register /dev/sdb --key 0x1a2c --replace
   qctl disk pr register /dev/sdb --key 0x1a2c --replace --old-key 0x1a2b
       if the disk does not report which nexus registered which key")]
@@ -41,6 +42,9 @@ pub(super) struct Args {
     ignore_existing: bool,
     #[command(flatten)]
     aptpl: AptplArgs,
+    /// Register even if the target loses its keys in a power loss, after which every host can write
+    #[arg(long, conflicts_with = "aptpl")]
+    accept_no_aptpl: bool,
     /// ALL_TG_PT: register through every target port at once
     #[arg(long)]
     all_target_ports: bool,
@@ -53,7 +57,7 @@ pub(super) struct Args {
 impl Operation for Args {
     fn prepare(&self, session: &mut Session, reading: &Reading) -> Result<PreparedChange, Failure> {
         let key = self.key.resolve(&reading.state, session.name())?;
-        let aptpl = self.aptpl.resolve(session)?;
+        let aptpl = (self.aptpl).resolve_for_new_key(session, self.accept_no_aptpl)?;
         let mut steps = Vec::new();
         for path in session.working_paths() {
             let verb = self.verb_for(session, reading, path, key, &aptpl)?;
@@ -61,14 +65,6 @@ impl Operation for Args {
         }
         self.refuse_unsupported(session, &aptpl)?;
         let mut remarks = session.disk.remarks.clone();
-        if aptpl.capabilities.aptpl_capable == Support::Yes
-            && aptpl.capabilities.aptpl_active == Support::No
-            && !aptpl.bit
-        {
-            remarks.push(
-                "without --aptpl a power loss of the target removes the registrations".to_owned(),
-            );
-        }
         if steps.is_empty() {
             remarks.push(format!("{key} is already registered: nothing was sent"));
         }

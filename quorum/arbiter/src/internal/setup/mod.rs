@@ -106,14 +106,9 @@ impl CheckedDisk<'_> {
     /// Fails if writes are still in flight.
     pub fn drain(self) -> Result<(ReadyDisk, Vec<String>), SetupError> {
         let disk = self.disk;
-        let stack = DeviceStack::on(disk.paths.iter().map(|path| path.name.as_str()));
         let (warnings, has_old_writes) = match self.guards.local_use {
-            LocalUse::Refused { .. } => {
-                let warnings = drain::sync_block_devices(&disk)?;
-                drain::await_direct_writes(&stack)?;
-                (warnings, false)
-            }
-            LocalUse::WhileHeld => (Vec::new(), stack.find_writer().is_some()),
+            LocalUse::Refused { .. } => (flush_writes(&disk)?, false),
+            LocalUse::WhileHeld => (Vec::new(), stack_on(&disk).find_writer().is_some()),
         };
         let preparation = Preparation {
             has_old_writes,
@@ -168,6 +163,26 @@ impl ReadyDisk {
     ) -> Result<Arbiter, StartError> {
         start_on_disk(self.disk, lun, log, settings, options, self.preparation)
     }
+}
+
+/// Applies the guards of [`LocalUse::Refused`] for a host that registers without an arbiter: refuses
+/// a disk that is in use, and flushes old writes while the disk still rejects them. Returns
+/// warnings for the user.
+///
+/// # Errors
+/// See [`SetupError`].
+pub fn end_local_writes(disk: &Disk) -> Result<Vec<String>, SetupError> {
+    LocalUse::Refused { to_mount: None }.check(disk)?;
+    flush_writes(disk)
+}
+
+fn flush_writes(disk: &Disk) -> Result<Vec<String>, SetupError> {
+    let warnings = drain::sync_block_devices(disk)?;
+    drain::await_direct_writes(&stack_on(disk)).map(|()| warnings)
+}
+
+fn stack_on(disk: &Disk) -> DeviceStack {
+    DeviceStack::on(disk.paths.iter().map(|path| path.name.as_str()))
 }
 
 /// Runs `work` on a thread, which is abandoned if it hangs in the kernel.
