@@ -38,7 +38,7 @@ const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 #[command(after_help = "\
 Examples:
   systemctl stop qctl          on every machine
-  qctl disk pr clear DISK --unregistered --yes
+  qctl disk pr clear DISK --unregistered --holder-times PROFILE --yes
       removes the last owner's keys, if you keep the same disk; on the last
       owner itself, omit --unregistered if it refuses
   qctl cluster recover --yes   on the node whose copy you recover from

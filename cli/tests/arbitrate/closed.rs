@@ -1,7 +1,7 @@
 //! A node that found the disk reserved leaves it reserved, and what can follow that.
 
 use super::world::{RunningProcess, World};
-use crate::lateness::retry_if_late;
+use crate::lateness::{retry_if_late, retry_timing_option};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::process::Command;
@@ -24,11 +24,30 @@ impl World {
         world
     }
 
+    /// Runs `disk pr clear --unregistered` on `node`, and returns the exit code and the errors.
+    fn clear(&self, node: u8, options: &[&str]) -> (Option<i32>, String) {
+        let output = Command::new(env!("CARGO_BIN_EXE_qctl"))
+            .args(["disk", "pr", "clear", "--unregistered", "--yes"])
+            .arg(self.disk(node))
+            .args(options)
+            .env("QCTL_HOST_FILES", self.directory())
+            .output()
+            .unwrap();
+        let errors = String::from_utf8(output.stderr).unwrap();
+        (output.status.code(), errors)
+    }
+
     fn show(&self, node: u8) -> Value {
         let mut show = Command::new(env!("CARGO_BIN_EXE_qctl"));
         let shown = show.args(["--json", "disk", "show", &self.disk(node)]);
         serde_json::from_slice(&shown.output().unwrap().stdout).unwrap()
     }
+}
+
+/// Returns the profile or takeover time of the nodes in this attempt of the test.
+fn own_times() -> &'static str {
+    let option = retry_timing_option(&[]).and_then(|option| option.split_once('='));
+    option.map_or("default", |(_, times)| times)
 }
 
 fn assert_stays_reserved(qctl: &mut RunningProcess, reason: &str, code: i32) {
@@ -94,6 +113,7 @@ fn the_command_that_disk_show_prints_frees_the_disk() {
             let command = shown["freeing"]["command"].as_str().unwrap();
             assert_eq!(!command.contains("--unregistered"), is_holder, "{command}");
             let line = command.replacen("qctl", "\"$0\"", 1);
+            let line = line.replace("TIMES", own_times());
             let mut shell = Command::new("sh");
             let freed = shell.args(["-c", &line, env!("CARGO_BIN_EXE_qctl")]);
             let freed = freed.output().unwrap();
@@ -116,10 +136,55 @@ fn a_start_that_the_reservation_refuses_names_an_option_that_works() {
         let (code, printed) = world.start(2, &["--cluster=new"], &[]).wait_for_exit();
         assert_eq!(code, Some(113));
         assert!(printed.contains("--evict-foreign"), "{printed}");
+        let times = format!("--holder-times={}", own_times());
         for (node, cluster) in [(2, "--cluster=new"), (3, "--cluster=newer")] {
-            let mut next = world.start(node, &[cluster, "--evict-foreign"], &["true"]);
+            let mut next = world.start(node, &[cluster, "--evict-foreign", &times], &["true"]);
             assert_stays_reserved(&mut next, "released", 0);
         }
+    });
+}
+
+#[test]
+fn a_live_owner_with_slower_times_is_neither_cleared_nor_evicted() {
+    retry_if_late(|| {
+        let world = World::new();
+        let mut owner = world.start(1, &["--takeover=12s"], &[]);
+        owner.until("owner");
+        let command = world.show(2)["freeing"]["command"].to_string();
+        assert!(command.contains("--holder-times TIMES"), "{command}");
+        let (code, errors) = world.clear(2, &[]);
+        assert_eq!(code, Some(107), "{errors}");
+        assert!(errors.contains("add --holder-times"), "{errors}");
+        let (code, errors) = world.clear(2, &["--holder-times=12s", "--wait=1ms"]);
+        assert_eq!(code, Some(107), "{errors}");
+        assert!(errors.contains("defends the disk"), "{errors}");
+
+        let evict = ["--profile=fast", "--evict-foreign", "--holder-times=12s"];
+        let (code, printed) = world.start(2, &evict[..2], &["true"]).wait_for_exit();
+        assert_eq!(code, Some(107), "{printed}");
+        assert!(printed.contains("add --holder-times"), "{printed}");
+        let (code, printed) = world.start(2, &evict, &["true"]).wait_for_exit();
+        assert_eq!(code, Some(24), "{printed}");
+        assert_eq!(owner.count("stopped"), 0);
+    });
+}
+
+#[test]
+fn the_holder_frees_a_disk_that_does_not_report_nexuses_once_its_arbiter_is_gone() {
+    retry_if_late(|| {
+        let world = World::new();
+        let options = ["--wait=1ms", "--fault=opcode 5e/03: sense 05/24/00"];
+        let mut owner = world.start(1, &[], &[]);
+        owner.until("owner");
+        let (code, errors) = world.clear(1, &options);
+        assert_eq!(code, Some(107), "{errors}");
+        assert!(errors.contains("is already arbitrating"), "{errors}");
+        assert_eq!(world.registrations(), 1);
+        owner.signal(Signal::SIGKILL);
+        owner.wait_for_exit();
+        let (code, errors) = world.clear(1, &options);
+        assert_eq!(code, Some(0), "{errors}");
+        assert_eq!(world.registrations(), 0);
     });
 }
 

@@ -242,7 +242,7 @@ def life_of_a_service(
     evicting = lab.start("a", arbitrate.adding("--profile fast --evict-foreign"))
     lab.service(3)
     evicting.stop()
-    lab.run("b", advised(lab.run("b", show), "qctl disk pr clear"))
+    lab.run("b", advised(lab.run("b", show), "qctl disk pr clear").replace("TIMES", "fast"))
     expect_free(lab)
 
     lab.run("a", create)

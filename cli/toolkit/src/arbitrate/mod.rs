@@ -22,6 +22,7 @@ mod command_record;
 mod erasing;
 mod event_text;
 mod events;
+mod eviction;
 mod live_status;
 mod log_placement;
 mod log_verifier;
@@ -47,7 +48,7 @@ mod tools;
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::ResultsDestination;
 use crate::common::{Context, program};
-use crate::log::create::DEFAULT_CLUSTER_NAME;
+use crate::disk::times::DEFAULT_CLUSTER_NAME;
 use crate::metrics;
 use again::Attempt;
 use live_status::LiveStatus;
@@ -149,9 +150,11 @@ pub(crate) struct Args {
     /// the owner has reserved the disk again
     #[arg(long)]
     accept_no_aptpl: bool,
-    /// Remove the registrations of another cluster, and take its disk
+    /// Remove the registrations of another cluster, and take its disk unless a qctl owner defends it
     #[arg(long)]
     evict_foreign: bool,
+    #[command(flatten)]
+    holder_times: crate::disk::holder_times::HolderTimes,
     /// Take the disk even if it has the signature of SBD, sanlock, OCFS2, GFS2, VMFS or Oracle ASM.
     /// Any host that still uses it is locked out
     #[arg(long)]

@@ -221,9 +221,8 @@ pub(super) fn refusal_error(disk: &str, refused: &Refused) -> Failure {
             message,
             format!(
                 "{hint}; use the same --cluster and --profile on every node. With --log, run or \
-                 repeat `qctl log retime` to change the profile. Otherwise take the disk from its \
-                 current user, or from one that has stopped, with --evict-foreign. Stop a live \
-                 owner first: one with slower timeouts keeps running for a while after it is evicted"
+                 repeat `qctl log retime` to change the profile. Otherwise stop the disk's \
+                 current user, and take the disk with --evict-foreign"
             ),
         ),
         Refused::DuplicateNode { .. } => Failure::new(

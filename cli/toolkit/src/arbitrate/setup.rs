@@ -137,6 +137,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     let mut config = Config::new(mode, &args.cluster, node, times);
     config.paths = count;
     config.policy = policy(args);
+    super::eviction::plan(args, disk, &mut config)?;
     // With --mount, skip this check. Files on that file system are readable only once this node
     // holds the disk.
     if let (Some(contender), Some(log)) = (args.contender(&config), &log) {
@@ -358,6 +359,7 @@ fn policy(args: &Args) -> Policy {
         no_abort: args.no_abort,
         accept_no_aptpl: args.accept_no_aptpl,
         evict_foreign: args.evict_foreign,
+        eviction_wait: Duration::ZERO,
         others_are_down: false,
         has_log: args.log.is_some(),
     }

@@ -1,9 +1,13 @@
 //! Explains the reservation of an arbiter that may have stopped, and how an operator frees it.
 
+use super::holder_times::{HolderTimes, has_tag};
 use super::pr;
+use super::recorded::LogProbe;
 use super::session::{Reading, Session};
-use quorum_protocol::arbitration::KeyParts;
+use quorum_protocol::arbitration::{KeyParts, Mode};
+use quorum_protocol::times::internal::{Choice, from_label};
 use schemars::JsonSchema;
+use scsi::reservation::Key;
 use serde::Serialize;
 use std::io::{self, Write};
 
@@ -15,10 +19,9 @@ pub(crate) const CHECKS: [&str; 2] = [
      the disk is still reserved)",
 ];
 
-/// The limit of `disk pr clear --unregistered`. A key has only a checksum of its owner's times.
-pub(crate) const WAIT_CAUTION: &str = "this waits only 7 s for a live owner to react, and a key does \
-    not show its owner's timeouts: if the owner was started with --takeover, add --wait with the \
-    same duration";
+/// How to complete the command if the holder's times are unknown.
+const TIMES_CAUTION: &str = "replace TIMES by that node's --profile or --takeover, such as default \
+    or 130s, which its key does not show";
 
 /// How to free a disk that a `qctl` node holds. The disk does not show whether that node runs.
 #[derive(Serialize, JsonSchema)]
@@ -29,19 +32,24 @@ pub(super) struct Freeing {
     checks: [&'static str; 2],
     /// The command that frees the disk from this host.
     command: String,
-    /// When `command` needs a longer wait; null if it does not wait.
+    /// What to fill in before running `command`; null if it is complete.
     caution: Option<&'static str>,
 }
 
 impl Freeing {
     /// Returns the explanation, if the holder has the key of an arbiter.
-    pub(super) fn of(session: &Session, reading: &Reading) -> Option<Self> {
-        let holder = KeyParts::decode(reading.state.reservation?.key?)?;
+    pub(super) fn of(session: &Session, reading: &Reading, log: &LogProbe) -> Option<Self> {
+        let key = reading.state.reservation?.key?;
+        let holder = KeyParts::decode(key)?;
+        let is_recognised = matches!(HolderTimes::default().wait_for(key, None), Ok(Some(_)));
+        let needs_times = !is_recognised && !pr::is_certain_holder(session, reading);
+        let recorded = recorded_times(key, log);
+        let times = needs_times.then(|| recorded.as_deref().unwrap_or("TIMES"));
         Some(Self {
             node: holder.node.0,
             checks: CHECKS,
-            command: pr::clear_command(session, reading),
-            caution: (!pr::is_certain_holder(session, reading)).then_some(WAIT_CAUTION),
+            command: pr::clear_command(session, reading, times),
+            caution: (needs_times && recorded.is_none()).then_some(TIMES_CAUTION),
         })
     }
 
@@ -63,4 +71,17 @@ impl Freeing {
         }
         Ok(())
     }
+}
+
+/// Returns the value for `--holder-times`, if the log on the disk has the times of `key`.
+fn recorded_times(key: Key, log: &LogProbe) -> Option<String> {
+    let LogProbe::Log(root) = log else {
+        return None;
+    };
+    let label = &root.cluster;
+    let times = from_label(&label.times).filter(|times| has_tag(key, &label.name, times))?;
+    Some(match Choice::of(&times, Mode::Persistent)? {
+        Choice::Profile(profile) => profile.name().to_owned(),
+        Choice::Takeover(limit) => format!("{}ms", limit.as_millis()),
+    })
 }

@@ -27,6 +27,7 @@ pub(crate) mod freeing;
 pub(crate) mod guard;
 pub(crate) mod hand_over;
 pub(crate) mod held;
+pub(crate) mod holder_times;
 pub(crate) mod json;
 pub(crate) mod list;
 mod nexus_lock;

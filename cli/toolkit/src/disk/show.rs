@@ -132,7 +132,8 @@ impl ShowReport {
             usages: session.disk.usages.clone(),
             remarks: session.disk.remarks.clone(),
             capabilities,
-            freeing: (condition.reading()).and_then(|reading| Freeing::of(session, reading)),
+            freeing: (condition.reading())
+                .and_then(|reading| Freeing::of(session, reading, &recorded)),
             preempts: predict_preempt_effects(&condition, abort),
             abort,
             condition,

@@ -1,14 +1,28 @@
 //! The timings of arbitration: derived from a takeover time, or recorded in a log's superblock.
 
+use crate::common::args::parse_positive_duration;
 use crate::common::clock::ms;
 use crate::common::exit::{Exit, Failure};
 use crate::common::schema::{ModeName, ProfileName};
 use qlog::Cluster;
 use quorum_protocol::arbitration::Mode;
-use quorum_protocol::times::internal::Profile;
+use quorum_protocol::times::internal::{Choice, Profile};
 use quorum_protocol::times::{Demand, Times};
 use schemars::JsonSchema;
 use serde::Serialize;
+
+/// The cluster name of a contender or a log that was given none.
+pub(crate) const DEFAULT_CLUSTER_NAME: &str = "qctl";
+
+/// Parses the name of a profile, or a takeover time.
+pub(crate) fn parse_choice(text: &str) -> Result<Choice, String> {
+    match Profile::from_name(text) {
+        Some(profile) => Ok(Choice::Profile(profile)),
+        None => parse_positive_duration(text)
+            .map(Choice::Takeover)
+            .map_err(|_| "expected a profile such as medium, or a duration such as 30s".to_owned()),
+    }
+}
 
 /// Finds the profile and mode that produce `times`.
 fn profile_of(times: &Times) -> Option<(Profile, Mode)> {

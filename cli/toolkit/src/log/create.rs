@@ -15,6 +15,7 @@ use crate::disk::audit;
 use crate::disk::plan::{Consent, OVERWRITE_HELP};
 use crate::disk::session::DiskInfo;
 use crate::disk::superblock::cluster_suffix;
+use crate::disk::times::DEFAULT_CLUSTER_NAME;
 use qlog::{Cluster, LogId};
 use quorum_protocol::arbitration::Mode;
 use quorum_protocol::times::{Demand, Times};
@@ -25,9 +26,6 @@ use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-
-/// The default cluster name, for both logs and arbiters.
-pub(crate) const DEFAULT_CLUSTER_NAME: &str = "qctl";
 
 /// Maximum length of a cluster's name, in bytes.
 const NAME_MAX: usize = 64;

@@ -17,7 +17,7 @@ use crate::common::exit::{Exit, Failure};
 use crate::common::output::{ERROR_STYLE, HEADING_STYLE, Report, WARNING_STYLE};
 use crate::common::words::quoted;
 use crate::compat;
-use crate::disk::freeing::{CHECKS, WAIT_CAUTION};
+use crate::disk::freeing::CHECKS;
 use crate::disk::opening;
 use crate::disk::plan::{self, Consent};
 use crate::disk::superblock::cluster_suffix;
@@ -668,7 +668,6 @@ fn confirm(
                 "no option overrides this; qctl disk show {disk}   (who registered the keys)\n\
                  to remove the keys, make sure that no other software uses the disk, that {first}, and that {second}; then run\n\
                  qctl disk pr clear {disk} --unregistered --yes\n\
-                 {WAIT_CAUTION}\n\
                  only if it refuses because this host holds the reservation:\n\
                  qctl disk pr clear {disk} --yes"
             )

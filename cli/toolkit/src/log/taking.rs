@@ -1,9 +1,9 @@
 //! The options with which `log retime` and `log move` take a log's disk from its contenders.
 
-use crate::common::args::parse_positive_duration;
 use crate::common::named::mode_parser;
+use crate::disk::times::parse_choice;
 use quorum_protocol::arbitration::Mode;
-use quorum_protocol::times::internal::{Choice, Profile};
+use quorum_protocol::times::internal::Choice;
 use std::path::PathBuf;
 
 /// A log, and what its contenders use.
@@ -43,13 +43,4 @@ pub(crate) struct Taking {
     /// Take the disk even if it has the signature of other cluster software
     #[arg(long)]
     pub(crate) accept_shared_content: bool,
-}
-
-fn parse_choice(text: &str) -> Result<Choice, String> {
-    match Profile::from_name(text) {
-        Some(profile) => Ok(Choice::Profile(profile)),
-        None => parse_positive_duration(text)
-            .map(Choice::Takeover)
-            .map_err(|_| "expected a profile such as medium, or a duration such as 30s".to_owned()),
-    }
 }

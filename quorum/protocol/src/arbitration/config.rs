@@ -28,6 +28,9 @@ pub struct Policy {
     pub accept_no_aptpl: bool,
     /// Take a disk although keys of another cluster are registered on it, and remove them.
     pub evict_foreign: bool,
+    /// The least challenge wait before an eviction. A foreign owner with slower times needs that
+    /// long to defend the disk, or to stop.
+    pub eviction_wait: Duration,
     /// Skip the challenge wait, because the operator has confirmed that all other nodes are down.
     pub others_are_down: bool,
     /// Whether the disk has a quorum log. If so, the state machine reads the log's hand-over marker

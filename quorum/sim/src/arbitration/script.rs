@@ -317,6 +317,10 @@ pub fn config(command: &Command, guards: Guards) -> Result<(Config, Vec<Argument
                         Profile::from_name(value).ok_or_else(|| format!("profile {value}"))?;
                 }
                 "node" => node = value.parse().map_err(|_| format!("node {value}"))?,
+                "eviction-wait-ms" => {
+                    let wait = value.parse().map_err(|_| format!("{name} {value}"))?;
+                    policy.eviction_wait = std::time::Duration::from_millis(wait);
+                }
                 "paths" => paths = value.parse().map_err(|_| format!("paths {value}"))?,
                 _ => rest.push(argument.clone()),
             },

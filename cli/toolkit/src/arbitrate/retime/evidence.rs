@@ -4,15 +4,16 @@
 use super::survey::Subject;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
+use crate::disk::holder_times::has_tag;
 use crate::log::taking::Taking;
 use qlog::{Epoch, Root};
 use quorum_protocol::arbitration::internal::retime::{Goal, Survey};
-use quorum_protocol::arbitration::{ClusterTag, KeyParts, Mode, NodeNumber};
+use quorum_protocol::arbitration::{KeyParts, Mode, NodeNumber};
 use quorum_protocol::times::Times;
 use quorum_protocol::times::internal::{Profile, describe_label};
 use scsi::disk::Disk;
 use scsi::internal::own::may_cover;
-use scsi::reservation::{Key, NexusId, PersistentState, Registration};
+use scsi::reservation::{NexusId, PersistentState, Registration};
 use scsi::wire::transport_id::TransportId;
 
 /// Refuses to guess the protocol or the times of an owner that has left no key.
@@ -150,8 +151,4 @@ pub(super) fn remote_holder(disk: &Disk, state: &PersistentState) -> Option<Node
 
 fn is_claimed(root: &Root) -> bool {
     root.epoch > Epoch(0)
-}
-
-fn has_tag(key: Key, name: &str, times: &Times) -> bool {
-    KeyParts::decode(key).is_some_and(|parts| parts.cluster == ClusterTag::new(name, times))
 }

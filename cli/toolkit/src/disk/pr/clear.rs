@@ -13,19 +13,27 @@ use crate::common::words::quoted;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::change::{self, Change, Sender, Step};
 use crate::disk::condition::{self, Admission, Condition};
+use crate::disk::holder_times::{HolderTimes, unknown_times_error};
 use crate::disk::plan::{Consent, is_unstable_name};
 use crate::disk::session::{Reading, Session};
 use crate::disk::{guard, temporary_key, view};
+use quorum_arbiter::arbiter::internal::lock_nexuses;
+use quorum_arbiter::host::host_files;
 use quorum_arbiter::internal::classify::KeyFormat;
-use quorum_protocol::arbitration::Mode;
-use quorum_protocol::times::Profile;
+use quorum_arbiter::internal::setup;
+use quorum_protocol::arbitration::KeyParts;
 use scsi::internal::own::Attribution;
 use scsi::reservation::{Key, PersistentState, Verb};
+use std::collections::BTreeSet;
+use std::fs::File;
 use std::time::Duration;
 
 /// The interval between reads of the disk's state while waiting for the holder to defend its
 /// reservation.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The time for which a holder is watched even if it needs less, or is other software.
+const DEFAULT_WAIT: Duration = Duration::from_secs(7);
 
 /// `qctl disk pr clear`.
 #[derive(clap::Args, Debug)]
@@ -34,10 +42,12 @@ Every host loses its registration, and gets a unit attention. This host must be
 registered, unless --unregistered is given.
 
 --unregistered removes a stale reservation. It registers a temporary key and
-waits. If the key is removed, or anything else changes, the disk is in use and
-the command exits with 107. A holder that never defends, such as fence_scsi,
-looks the same dead or alive: make sure that it is down. A cluster's group does
-not defend its data disks either, so those also need --group-is-down.
+waits for as long as a qctl holder needs to defend the disk; if the holder's key
+does not reveal that, the command asks for --holder-times. If the temporary key
+is removed, or anything else changes, the disk is in use and the command exits
+with 107. A holder that never defends, such as fence_scsi, looks the same dead
+or alive: make sure that it is down. A cluster's group does not defend its data
+disks either, so those also need --group-is-down.
 
 Examples:
   qctl disk pr clear DISK    prints what would happen, and a token
@@ -50,7 +60,10 @@ pub(super) struct Args {
     /// Remove a stale reservation without being registered, unless its holder defends it
     #[arg(long, conflicts_with = "key")]
     unregistered: bool,
-    /// How long the holder is given to defend [default: 7s, as in the profile classic]
+    #[command(flatten)]
+    holder_times: HolderTimes,
+    /// The least time that the holder is given to defend; it also replaces --holder-times
+    /// [default: 7s]
     #[arg(long, value_name = "DURATION", requires = "unregistered",
           value_parser = crate::common::args::parse_positive_duration)]
     wait: Option<Duration>,
@@ -110,7 +123,7 @@ impl Operation for Args {
         if let Some(step) = register.first()
             && let Err(failure) = sender.send(step)
         {
-            let actor = registered_actor(sender, failure)?;
+            let (actor, _locks) = registered_actor(sender, step.path, failure)?;
             self.await_defence(sender, actor.key, &before)?;
             return sender.send(&clear_step(actor));
         }
@@ -124,9 +137,17 @@ impl Operation for Args {
 }
 
 impl Args {
-    fn defence_wait_time(&self) -> Duration {
-        let slowest = Profile::Classic.times(Mode::Persistent).challenge_wait;
-        self.wait.unwrap_or(slowest)
+    /// Returns how long the holder is given to defend the disk.
+    fn defence_wait_time(&self, state: &PersistentState) -> Result<Duration, Failure> {
+        let Some(held) = state.reservation else {
+            return Ok(Duration::ZERO);
+        };
+        let least = self.wait.unwrap_or(DEFAULT_WAIT);
+        let Some(holder) = held.key else {
+            return Ok(least);
+        };
+        let needed = self.holder_times.wait_for(holder, None)?.or(self.wait);
+        Ok(least.max(needed.ok_or_else(|| unknown_times_error(holder))?))
     }
 
     /// Adds the steps of `--unregistered`. A path that is known to be registered uses its own key.
@@ -178,10 +199,10 @@ impl Args {
             let path = found.map_or(0, |actor| actor.path);
             change.steps = vec![Step { path, verb }, clear_step(Actor { path, key })];
         }
-        if state.reservation.is_some() {
+        if state.reservation.is_some() && prepared.refusals.is_empty() {
             change.remarks.push(format!(
                 "the holder has {:?} to defend its reservation before CLEAR is sent; a holder that never defends, such as fence_scsi, loses the disk even if it is alive",
-                self.defence_wait_time()
+                self.defence_wait_time(state)?
             ));
         }
         Ok(())
@@ -195,10 +216,7 @@ impl Args {
         key: Key,
         before: &PersistentState,
     ) -> Result<(), Failure> {
-        let wait = before
-            .reservation
-            .map_or(Duration::ZERO, |_| self.defence_wait_time());
-        let end = clock::since_boot() + wait;
+        let end = clock::since_boot() + self.defence_wait_time(before)?;
         let others = |state: &PersistentState| {
             let keys = state.registrations.iter().map(|entry| entry.key);
             let mut keys: Vec<Key> = keys.filter(|other| *other != key).collect();
@@ -234,12 +252,16 @@ impl Args {
     }
 }
 
-/// Returns the command that clears the disk from this host.
-pub(in crate::disk) fn clear_command(session: &Session, reading: &Reading) -> String {
-    let option = if is_certain_holder(session, reading) {
-        ""
-    } else {
-        " --unregistered"
+/// Returns the command that clears the disk from this host. `times` is for `--holder-times`.
+pub(in crate::disk) fn clear_command(
+    session: &Session,
+    reading: &Reading,
+    times: Option<&str>,
+) -> String {
+    let option = match times {
+        _ if is_certain_holder(session, reading) => String::new(),
+        Some(times) => format!(" --unregistered --holder-times {times}"),
+        None => " --unregistered".to_owned(),
     };
     let wwid = session.disk.identity.wwid.as_ref();
     let wwid = wwid.filter(|_| is_unstable_name(session.name()));
@@ -277,9 +299,16 @@ fn refuse_scsi2_reservation(session: &mut Session) -> Result<(), Failure> {
     ))
 }
 
-/// Finds the key to use for CLEAR after the disk refused to register the temporary key. A
+/// Finds the key to use for CLEAR after the disk refused to register the temporary key on `path`. A
 /// reservation conflict means that the path's current session is already registered.
-fn registered_actor(sender: &mut Sender<'_>, mut failure: Failure) -> Result<Actor, Failure> {
+///
+/// An arbiter on this host would not defend the disk against its own key. If that key holds the
+/// reservation, the result therefore includes the locks that prove that no arbiter runs here.
+fn registered_actor(
+    sender: &mut Sender<'_>,
+    path: usize,
+    mut failure: Failure,
+) -> Result<(Actor, Vec<File>), Failure> {
     if failure.exit != Exit::Conflict {
         return Err(failure);
     }
@@ -287,19 +316,49 @@ fn registered_actor(sender: &mut Sender<'_>, mut failure: Failure) -> Result<Act
     let Ok(reading) = sender.read() else {
         return Err(failure);
     };
-    let holder = reading.state.reservation.and_then(|held| held.key);
-    match actor::find(sender.session, &reading, None) {
-        Ok(actor) if holder == Some(actor.key) => Err(Failure::new(
+    let reported = actor::find(sender.session, &reading, None).ok();
+    let Some(actor) = reported.or_else(|| probe_own_key(sender, path, &reading.state)) else {
+        return Err(failure);
+    };
+    if reading.state.reservation.and_then(|held| held.key) != Some(actor.key) {
+        return Ok((actor, Vec::new()));
+    }
+    let locks = match KeyParts::decode(actor.key) {
+        Some(_) => lock_out_arbiters(sender.session),
+        None => Err("the program that uses it may be running".to_owned()),
+    };
+    let key = actor.key;
+    locks.map(|locks| (actor, locks)).map_err(|why| {
+        Failure::new(
             Exit::Unsafe,
             format!(
-                "PR CLEAR was not sent: this host is registered, and its key {} holds the reservation",
-                actor.key
+                "PR CLEAR was not sent: this host is registered, its key {key} holds the \
+                 reservation, and {why}"
             ),
-            "stop the program that uses the reservation, or omit --unregistered",
-        )),
-        Ok(actor) => Ok(actor),
-        Err(_) => Err(failure),
-    }
+            format!("stop that program; then replace --unregistered by --key {key}"),
+        )
+    })
+}
+
+/// Finds the key of `path` on a disk that does not report it. Replacing a key by itself changes
+/// nothing, and succeeds only on a path that has the key.
+fn probe_own_key(sender: &mut Sender<'_>, path: usize, state: &PersistentState) -> Option<Actor> {
+    let aptpl = Aptpl::preserving_current(sender.session).ok()?.bit;
+    let keys = BTreeSet::from_iter(state.registrations.iter().map(|entry| entry.key));
+    let key = keys.into_iter().find(|key| {
+        let verb = temporary_key::register_verb(Some(*key), Some(*key), aptpl);
+        sender.send(&Step { path, verb }).is_ok()
+    })?;
+    Some(Actor { path, key })
+}
+
+fn lock_out_arbiters(session: &Session) -> Result<Vec<File>, String> {
+    let disk = &session.disk;
+    let directories = setup::directories(disk, host_files().as_deref());
+    let (_, runtime_dir) = directories.map_err(|error| error.to_string())?;
+    let nexuses = Vec::from_iter(disk.paths.iter().flat_map(|path| path.lock_names.clone()));
+    let wwid = setup::name_in_files(disk, &runtime_dir);
+    lock_nexuses(&runtime_dir, &wwid, &nexuses).map_err(|error| error.to_string())
 }
 
 const fn clear_step(Actor { path, key }: Actor) -> Step {

@@ -17,6 +17,7 @@
 //! * The challenge is lost if the holder at the check differs from the noted one. That includes a
 //!   holder that disappeared: a live owner whose reservation was released reserves again within one
 //!   round.
+//! * An eviction waits for as long as the policy says that the foreign owner needs.
 //! * PREEMPT names both the noted holder's key and this node's, so it has no effect once either is
 //!   gone.
 //! * If it stands in line, a machine notes the holder and waits as long as necessary. A longer
@@ -404,10 +405,15 @@ impl Persistent {
     fn note_holder(&mut self, held: Option<Reservation>) {
         let policy = self.dispatch.config.policy;
         let in_line = self.register_only;
+        let evicts = self.seen.as_ref().is_some_and(|state| self.evicts(state));
         let Phase::Challenge(challenge) = &mut self.phase else {
             return;
         };
         challenge.noted = held;
+        if evicts {
+            let until = challenge.registered_at + policy.eviction_wait;
+            challenge.check_at = challenge.check_at.max(until);
+        }
         if let Some(old) = challenge.replaced {
             let was_holder = in_line && held.and_then(|held| held.key) == Some(challenge.key);
             self.dispatch.emit(Event::Reborn { old, was_holder });

@@ -483,12 +483,17 @@ impl Persistent {
         self.may_hold == Some(key) || !self.dispatch.is_enabled(Guard::HoldingIsEarned)
     }
 
-    /// Returns the foreign registrations that forbid a take. Beside a holder of this cluster they
-    /// forbid nothing: the holder would remove them if it were alive, and so does its successor.
-    fn blocking_registrations(&self, state: &PersistentState) -> Vec<Registration> {
+    /// Returns whether a take would evict foreign keys. Beside a holder of this cluster it does
+    /// not: the holder would remove them if it were alive, and so does its successor.
+    fn evicts(&self, state: &PersistentState) -> bool {
         let holder = state.reservation.and_then(|held| held.key);
         let is_ours = holder.is_some_and(|key| self.owner_of(key) != KeyOwner::Foreign);
-        if is_ours || self.dispatch.config.policy.evict_foreign {
+        !is_ours && !self.foreign_registrations(state).is_empty()
+    }
+
+    /// Returns the foreign registrations that forbid a take.
+    fn blocking_registrations(&self, state: &PersistentState) -> Vec<Registration> {
+        if self.dispatch.config.policy.evict_foreign || !self.evicts(state) {
             return Vec::new();
         }
         self.foreign_registrations(state)

@@ -1,0 +1,39 @@
+//! Fits `--evict-foreign` to the times of the nodes that it evicts.
+
+use super::Args;
+use crate::common::exit::{Exit, Failure};
+use crate::disk::holder_times::unknown_times_error;
+use quorum_arbiter::internal::setup::OPEN_TIMEOUT;
+use quorum_protocol::arbitration::{Config, KeyParts, Mode};
+use scsi::disk::Disk;
+use scsi::internal::read_state;
+use scsi::reservation::{Key, Verb};
+
+/// Sets the eviction wait for the foreign keys that are on the disk now. Without such keys nothing
+/// is evicted, because the times of a later arrival are unknown.
+pub(super) fn plan(args: &Args, disk: &mut Disk, config: &mut Config) -> Result<(), Failure> {
+    if !args.evict_foreign || config.mode == Mode::Spc2 {
+        return Ok(());
+    }
+    let state = read_state(&mut disk.paths, OPEN_TIMEOUT).map_err(|answer| {
+        Failure::from_answer(&Verb::ReadState, &answer, &disk.name).unwrap_or_else(|| {
+            Failure::new(Exit::Transport, "cannot read the disk's keys", "try again")
+        })
+    })?;
+    let tag = config.cluster;
+    let is_ours = |key: Key| KeyParts::decode(key).is_some_and(|parts| parts.cluster == tag);
+    let holder = state.reservation.and_then(|held| held.key);
+    let keys = state.registrations.iter().map(|entry| entry.key);
+    let foreign = Vec::from_iter(keys.filter(|key| !is_ours(*key)));
+    let policy = &mut config.policy;
+    policy.evict_foreign = !foreign.is_empty() && !holder.is_some_and(is_ours);
+    if !policy.evict_foreign {
+        return Ok(());
+    }
+    for key in foreign {
+        let wait = args.holder_times.wait_for(key, Some(&args.cluster))?;
+        let wait = wait.ok_or_else(|| unknown_times_error(key))?;
+        policy.eviction_wait = policy.eviction_wait.max(wait);
+    }
+    Ok(())
+}
