@@ -125,11 +125,18 @@ fn lone_owner_explains_why_no_node_can_take_the_disk() {
             assert!(text.contains(words), "{text}");
         }
         let output = world.disk_verb(&["hand-over", &world.disk(1), "--within=100ms"]);
-        let warning = String::from_utf8(output.stderr).unwrap();
-        assert!(
-            warning.contains("no node is known to be waiting"),
-            "{warning}"
-        );
+        let refusal = String::from_utf8(output.stdout).unwrap();
+        assert_eq!(output.status.code(), Some(105), "{refusal}");
+        assert!(refusal.contains("left running"), "{refusal}");
+        assert_eq!(owner.count("stopped"), 0);
+        // A node that begins to wait after the command is in time.
+        let (mut next, output) = std::thread::scope(|scope| {
+            let asked = scope.spawn(|| world.disk_verb(&["hand-over", &world.disk(1)]));
+            let next = world.start(2, &["--wait"], &["sleep", "1000"]);
+            (next, asked.join().unwrap())
+        });
+        assert!(output.status.success(), "{output:?}");
+        next.until("command-started");
         assert_eq!(owner.until("stopped")["reason"], "released");
     });
 }

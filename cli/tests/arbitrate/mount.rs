@@ -239,12 +239,8 @@ fn hand_over_of_a_busy_file_system_keeps_unsynced_writes() {
         let path = volume.target.join("last");
         let mut file = File::create(&path).unwrap();
         file.write_all(b"unsynced").unwrap();
-        let _refused = Command::new(env!("CARGO_BIN_EXE_qctl"))
-            .args(["disk", "hand-over", &world.disk(1), "--within=1s"])
-            .arg("--host-files")
-            .arg(world.directory())
-            .output()
-            .unwrap();
+        // This is the signal of `disk hand-over`, which would refuse without a second node.
+        owner.signal(Signal::SIGUSR2);
         assert!(!owner.until("unmounted")["error"].is_null());
         until("the detached mount", || {
             (!is_mounted(&volume.target)).then_some(())

@@ -37,11 +37,11 @@ so after its challenge wait. The previous owner contends again if it has
 A program that uses quorum::election gets no signal: its `lost` fires. The next
 node leads without a challenge wait if the program gives up its leader in time.
 
-Without --to, the fastest waiting node takes the disk. If none is waiting, the
-command warns, but still stops the owner. With --to, it refuses a node that is
-not waiting, and the owner keeps all other nodes out. If the named node has
-died, another one takes the disk after a few challenge waits, and the command
-exits with 24.
+Without --to, the fastest waiting node takes the disk. If none begins to wait in
+half of --within, the command exits with 105 and leaves the owner alone. With
+--to, it refuses a node that is not waiting, and the owner keeps all other nodes
+out. If the named node has died, another one takes the disk after a few
+challenge waits, and the command exits with 24.
 
 Examples:
   qctl disk held                                      list the held disks
@@ -66,18 +66,10 @@ impl Args {
     /// Hands the disk over and reports the new owner.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let dir = self.host.runtime_dir();
-        let (program, owner) = self.find_local_owner(&dir)?;
-        self.ensure_target_is_waiting(program, &owner)?;
         let end = clock::since_boot() + self.within;
+        let (program, owner) = self.await_successor(&dir, context)?;
+        self.ensure_target_is_waiting(program, &owner)?;
         let request = self.ask_to_stop(&dir, program, &owner)?;
-        // This is no refusal, because the list lags and a node may yet start. SCSI-2 has no list.
-        if owner.waiting.is_empty() && owner.key.is_some() {
-            context.output.message(&format!(
-                "warning: no node is known to be waiting for this disk. The service is being \
-                 stopped, and stays down until a node takes the disk; waiting up to {:?} for that",
-                self.within
-            ));
-        }
         // Under SCSI-2 there is no key, so only the state shows that the term has ended.
         let is_same_term = |left: &Presence| {
             left.pid == owner.pid && left.key == owner.key && left.state != "contending"
@@ -129,6 +121,41 @@ impl Args {
                 context.output.report(&report)?;
                 Ok(Exit::Done)
             }
+        }
+    }
+
+    /// Returns the local owner once a node waits for its disk, because the list of those lags.
+    /// SCSI-2 has no such list, and the node of `--to` has its own check.
+    fn await_successor(
+        &self,
+        dir: &Path,
+        context: &mut Context,
+    ) -> Result<(Program, Presence), Failure> {
+        let patience = self.within / 2;
+        let end = clock::since_boot() + patience;
+        let mut notice = Some(format!(
+            "no node is known to be waiting for this disk; waiting up to {patience:?} for one"
+        ));
+        loop {
+            let (program, owner) = self.find_local_owner(dir)?;
+            if !owner.waiting.is_empty() || owner.key.is_none() || self.to.is_some() {
+                return Ok((program, owner));
+            }
+            if clock::since_boot() >= end {
+                return Err(Failure::new(
+                    Exit::NoSuch,
+                    "no node is waiting for this disk, so its owner was left running",
+                    format!(
+                        "start a contender on another node, and repeat this command; to stop the \
+                         service without a successor, stop process {}",
+                        owner.pid
+                    ),
+                ));
+            }
+            if let Some(notice) = notice.take() {
+                context.output.message(&notice);
+            }
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
