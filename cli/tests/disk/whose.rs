@@ -63,6 +63,7 @@ fn content_of_other_clusters_is_named_and_refused() {
             "an Oracle ASM disk in partition 5",
         ),
         (&[(0, &b"SBD_SBD_"[..])], "an SBD device"),
+        (&[(0, &b"SFEX"[..])], "an sfex lock disk"),
         (&[(2 * MIB, LOCKSPACE)], "a sanlock lockspace"),
         (
             &[(512, &b"LABELONE"[..]), (5000, b"lock_type = \"dlm\"")],
@@ -76,14 +77,14 @@ fn content_of_other_clusters_is_named_and_refused() {
         world.assert_prints("disk check emu:q?nexus=a", 36, what);
         assert_eq!(world.state("q"), "none:");
         world.run_pr("register emu:q?nexus=a --key 0xa");
-        for verb in [
-            "show",
-            "list --reservations",
-            "pr status",
-            "pr reserve --type we",
-        ] {
+        for verb in ["show", "list --reservations", "pr status"] {
             world.assert_prints(&format!("disk {verb} emu:q?nexus=a"), 0, what);
         }
+        for verb in ["pr reserve --type we", "scsi2 reserve"] {
+            world.assert_prints(&format!("disk {verb} emu:q?nexus=a"), 113, what);
+        }
+        assert_eq!(world.state("q"), "none: a=0xa");
+        world.run_pr("reserve --type we emu:q?nexus=a --accept-shared-content");
     }
 }
 

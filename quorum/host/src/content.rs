@@ -75,7 +75,7 @@ const SIGNATURES: [Signature; 39] = [
 ];
 
 /// The formats that several hosts write at once, without registering a key.
-const SHARED_SIGNATURES: [Signature; 10] = [
+const SHARED_SIGNATURES: [Signature; 11] = [
     signature_at("a GFS2 file system", 65_536, b"\x01\x16\x19\x70"),
     signature_at("an OCFS2 file system", 1024, b"OCFSV2"),
     signature_at("an OCFS2 file system", 2048, b"OCFSV2"),
@@ -83,6 +83,7 @@ const SHARED_SIGNATURES: [Signature; 10] = [
     signature_at("an OCFS2 file system", 8192, b"OCFSV2"),
     signature_at("a VMFS volume", 1_048_576, b"\x0d\xd0\x01\xc0"),
     signature_at("an SBD device", 0, b"SBD_SBD_"),
+    signature_at("an sfex lock disk", 0, b"SFEX"),
     signature_at("a sanlock lockspace", 0, b"\x10\x20\x21\x12"),
     signature_at("a sanlock resource lease", 0, b"\x10\x20\x15\x06"),
     signature_at("an Oracle ASM disk", 32, b"ORCLDISK"),

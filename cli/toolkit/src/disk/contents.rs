@@ -1,6 +1,7 @@
-//! What a disk contains, for reports and warnings.
+//! What a disk contains, for reports and refusals.
 
 use super::session::Session;
+use crate::common::exit::{Exit, Failure};
 use quorum_arbiter::internal::classify::Contents;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -11,13 +12,33 @@ pub(crate) fn read(session: &mut Session) -> Contents {
     Contents::of_disk(&mut session.disk, timeout)
 }
 
-/// Returns a warning if a reservation may lock other cluster software out of the disk.
-pub(super) fn lockout_warning(session: &mut Session) -> Option<String> {
-    let content = read(session).shared()?;
-    Some(format!(
-        "{} appears to carry {content}, which several hosts write at once; a reservation can lock them out",
-        session.name()
-    ))
+/// The consent to reserve a disk of other cluster software.
+#[derive(clap::Args, Clone, Copy, Debug)]
+pub(super) struct SharedContentArgs {
+    /// Reserve the disk even if it has the signature of other cluster software, such as SBD, sanlock
+    /// or GFS2. Any host that still uses it can be locked out
+    #[arg(long)]
+    accept_shared_content: bool,
+}
+
+impl SharedContentArgs {
+    /// Fails if a reservation may lock other cluster software out of the disk.
+    pub(super) fn check(self, session: &mut Session) -> Result<(), Failure> {
+        let found = (!self.accept_shared_content).then(|| read(session).shared());
+        let Some(content) = found.flatten() else {
+            return Ok(());
+        };
+        Err(Failure::new(
+            Exit::Foreign,
+            format!(
+                "nothing was sent: {} appears to carry {content}, which several hosts write at \
+                 once; a reservation can lock them out",
+                session.name()
+            ),
+            "choose another disk; if no host uses this content any more, or the reservation admits \
+             all of them, pass --accept-shared-content",
+        ))
+    }
 }
 
 /// The formats whose signatures are on a disk. An empty list does not mean that it is blank.

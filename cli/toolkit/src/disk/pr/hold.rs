@@ -5,7 +5,6 @@ use super::actor::{self, Actor};
 use super::own_key::{self, OwnPreempt};
 use crate::common::args::KeyArg;
 use crate::common::exit::{Exit, Failure, Outcome};
-use crate::common::output;
 use crate::common::words::quoted;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::change::{self, Change, Step};
@@ -30,6 +29,8 @@ pub(super) struct ReserveArgs {
     /// This host's key (default: the one that the disk reports)
     #[arg(long, value_name = "KEY")]
     key: Option<KeyArg>,
+    #[command(flatten)]
+    shared_content: contents::SharedContentArgs,
 }
 
 /// `qctl disk pr release`.
@@ -57,9 +58,7 @@ pub(super) struct ReleaseArgs {
 impl Operation for ReserveArgs {
     fn prepare(&self, session: &mut Session, reading: &Reading) -> Result<PreparedChange, Failure> {
         let actor = actor::find(session, reading, self.key.as_ref())?;
-        if let Some(warning) = contents::lockout_warning(session) {
-            output::print_warning(&warning);
-        }
+        self.shared_content.check(session)?;
         let kind = self.kind;
         let disk = session.name().to_owned();
         let verb = Verb::Reserve {

@@ -13,7 +13,7 @@ use super::{contents, view};
 use crate::common::exit::{Exit, Failure, Outcome};
 use crate::common::interrupt::Interrupts;
 use crate::common::words::quoted;
-use crate::common::{Context, output, program};
+use crate::common::{Context, program};
 use hold::EndReason;
 use scsi::disk::AccessMethod;
 use scsi::reservation::Verb;
@@ -58,6 +58,8 @@ pub(crate) struct ReserveArgs {
     /// Keep the reservation until a signal arrives, then release it
     #[arg(long, conflicts_with = "command")]
     hold: bool,
+    #[command(flatten)]
+    shared_content: contents::SharedContentArgs,
     /// Run this command while the disk is reserved, then release it and exit with the command's
     /// status
     #[arg(last = true, value_name = "CMD")]
@@ -114,9 +116,7 @@ impl ReserveArgs {
             ));
         }
         let before = Condition::with_admission(&mut session, RESERVING_PATH);
-        if let Some(warning) = contents::lockout_warning(&mut session) {
-            output::print_warning(&warning);
-        }
+        self.shared_content.check(&mut session)?;
         let change = reserve(&session);
         let reserved = change::execute(&mut session, &interrupts, before, &change)?;
         if !stays {
