@@ -42,6 +42,7 @@ if [ "$1" -eq 0 ]; then set -- remove; else set -- upgrade; fi
 %include %{_sourcedir}/postrm
 %else
 %post
+set -- configure
 %include %{_sourcedir}/reload-units
 
 %postun

@@ -18,6 +18,7 @@ mod node_number;
 mod pauses;
 mod quorum_disk;
 mod quorum_log;
+mod refused_units;
 mod retime;
 mod typos;
 mod units;

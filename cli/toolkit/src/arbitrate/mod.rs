@@ -27,6 +27,7 @@ mod live_status;
 mod log_placement;
 mod log_verifier;
 mod mount;
+mod option_check;
 mod other_times;
 mod outcome;
 mod phrases;
@@ -44,6 +45,7 @@ mod standby_thread;
 mod systemd;
 pub(crate) mod timeline;
 mod tools;
+pub(crate) mod units;
 
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::ResultsDestination;
@@ -188,6 +190,9 @@ pub(crate) struct Args {
     /// disks only)
     #[arg(long, value_name = "DIR", hide = true)]
     host_files: Option<PathBuf>,
+    /// Only check the options against this host and the disk, for `qctl check-units`
+    #[arg(long, hide = true)]
+    check_options: bool,
     /// Where to write events: stdout, stderr, none, or a file to append to. Redirecting them leaves
     /// standard output to CMD
     #[arg(long, value_name = "WHERE", default_value = "stdout")]
@@ -238,6 +243,9 @@ impl Args {
 
     /// Runs the arbitration to completion.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
+        if self.check_options {
+            return option_check::run(&self, context);
+        }
         // Block signals first so that all threads inherit the mask. Opening a disk may start a
         // thread.
         let signals = Arc::new(session::block_signals()?);

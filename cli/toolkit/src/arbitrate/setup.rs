@@ -175,7 +175,7 @@ pub(super) const fn guards(to_mount: Option<&Path>) -> Guards<'_> {
     }
 }
 
-fn site(args: &Args, disk: &Disk) -> Result<Site, Failure> {
+pub(super) fn site(args: &Args, disk: &Disk) -> Result<Site, Failure> {
     let host = simulated_host_dir(args);
     let (_, runtime_dir) = setup::directories(disk, host.as_deref()).map_err(refusal)?;
     let nexuses = disk.paths.iter().flat_map(|path| path.lock_names.clone());
@@ -435,7 +435,7 @@ pub(super) fn remove_dead_paths(disk: &mut Disk) {
     });
 }
 
-fn simulated_host_dir(args: &Args) -> Option<PathBuf> {
+pub(super) fn simulated_host_dir(args: &Args) -> Option<PathBuf> {
     args.host_files
         .clone()
         .or_else(quorum_arbiter::host::host_files)

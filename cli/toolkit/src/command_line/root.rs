@@ -46,6 +46,9 @@ enum Command<V: Variant> {
     Completions(super::CompletionsArgs),
     /// Print the manual page, or write one for each command into a directory
     Man(super::ManArgs),
+    /// Name each enabled systemd unit whose `qctl arbitrate` would be refused
+    #[command(hide = true)]
+    CheckUnits(arbitrate::units::Args),
 }
 
 impl<V: Variant> Cli<V> {
@@ -86,6 +89,7 @@ impl<V: Variant> Cli<V> {
             Command::Version(args) => args.run(context),
             Command::Schema(args) => args.run::<V::Schemas>(context),
             Command::Completions(args) => args.run(&Self::command(), context),
+            Command::CheckUnits(args) => args.run(),
             Command::Man(args) => args.run(Self::command(), context),
         }
     }
