@@ -2,6 +2,9 @@
 //! command may keep running once the node no longer owns the disk.
 
 use super::world::*;
+use crate::keeper::guard::{
+    guard_of, remove_guard, signal_all, stop_all_that_match_qctl, until_guard_has_listed,
+};
 use crate::lateness::retry_if_late;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -194,7 +197,7 @@ fn parent(pid: i32) -> i32 {
     parent.parse().unwrap()
 }
 
-/// Kills an owner together with its keeper, and returns a process of the command that survives.
+/// Kills an owner with its keeper and its guard, and returns a process that survives.
 fn leave_orphan(world: &World, options: &[&str]) -> i32 {
     let mut qctl = world.start(1, options, &["sh", "-c", &process_tree_script(world)]);
     qctl.until("command-started");
@@ -204,7 +207,7 @@ fn leave_orphan(world: &World, options: &[&str]) -> i32 {
     );
     let keeper = parent(child);
     // Suspend qctl, so that it cannot kill the processes that the keeper leaves behind.
-    qctl.signal(Signal::SIGSTOP);
+    remove_guard(qctl.pid(), || qctl.signal(Signal::SIGSTOP));
     kill(Pid::from_raw(keeper), Signal::SIGKILL).unwrap();
     until_dead(child);
     qctl.signal(Signal::SIGKILL);
@@ -237,6 +240,76 @@ fn killing_what_matches_qctl_spares_the_keeper_which_ends_the_command() {
             assert!(!names.contains("qctl"), "{names:?}");
         });
     }
+}
+
+#[test]
+fn killing_qctl_by_its_file_spares_the_guard_which_ends_the_command() {
+    for options in [&[][..], &["--freeze-for=1m"]] {
+        retry_if_late(|| {
+            let world = World::new();
+            let mut qctl = world.start(1, options, &["sh", "-c", &process_tree_script(&world)]);
+            qctl.until("command-started");
+            let deep = world.wait_for_number_in_file("deep");
+            let guard = guard_of(qctl.pid());
+            let line = std::fs::read_to_string(format!("/proc/{guard}/cmdline")).unwrap();
+            if command_record(&world).is_none() {
+                until_guard_has_listed(qctl.pid());
+            }
+            signal_all(&stop_all_that_match_qctl(qctl.pid()), Signal::SIGKILL);
+            until_dead(deep);
+            until_dead(guard.as_raw());
+            assert!(!line.contains("qctl"), "{line:?}");
+        });
+    }
+}
+
+#[test]
+fn command_gets_term_and_then_kill_while_all_qctl_processes_are_stopped() {
+    retry_if_late(|| {
+        let world = World::new();
+        let (pid, got) = (world.file("pid"), world.file("got"));
+        let line = format!(
+            "trap 'echo 15 > {}' TERM; echo $$ > {}; while :; do sleep 1000 & wait; done",
+            got.display(),
+            pid.display()
+        );
+        let mut qctl = world.start(1, &[], &["sh", "-c", &line]);
+        qctl.until("command-started");
+        let command = world.wait_for_number_in_file("pid");
+        guard_of(qctl.pid());
+        qctl.signal(Signal::SIGSTOP);
+        let stopped = stop_all_that_match_qctl(qctl.pid());
+        until_dead(command);
+        signal_all(&stopped, Signal::SIGCONT);
+        qctl.assert_exits_as_lost();
+        assert_eq!(world.wait_for_number_in_file("got"), 15);
+    });
+}
+
+#[test]
+fn command_runs_on_a_host_that_cannot_run_a_guard() {
+    if nix::unistd::geteuid().is_root() {
+        return test_support::skip("root can read any program");
+    }
+    retry_if_late(|| {
+        let world = World::new();
+        // The dynamic loader must read the program.
+        let unreadable = world.file("qctl");
+        let mut install = Command::new("install");
+        install.args(["--mode=111", env!("CARGO_BIN_EXE_qctl")]);
+        assert!(install.arg(&unreadable).status().unwrap().success());
+        let mut command = Command::new(unreadable);
+        command.args(world.qctl(1, &[]).get_args());
+        command.args(["--", "sleep", "1000"]).stdin(Stdio::null());
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut qctl = RunningProcess::spawn(command);
+        qctl.until("command-started");
+        let is_report =
+            |event: &serde_json::Value| event.to_string().contains("cannot run the guard");
+        while !qctl.seen.iter().any(is_report) {
+            qctl.until("remark");
+        }
+    });
 }
 
 #[test]
@@ -416,7 +489,7 @@ fn suspended_owner_loses_its_command_before_takeover_and_exits_106() {
         );
         let mut second = world.start(2, &["--wait"], &[]);
         second.until("waiting");
-        first.signal(Signal::SIGSTOP);
+        remove_guard(first.pid(), || first.signal(Signal::SIGSTOP));
         // qctl cannot act now, but its command is still terminated.
         until_dead(child);
         until_dead(deep);

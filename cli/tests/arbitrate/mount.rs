@@ -2,6 +2,7 @@
 //! device and mke2fs, and report a skip otherwise.
 
 use super::world::{RunningProcess, World, depose_owner, is_alive, until, until_dead};
+use crate::keeper::guard::remove_guard;
 use crate::lateness::retry_if_late;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
@@ -310,7 +311,7 @@ fn leave_orphan(world: &World, volume: &Volume) -> Option<i32> {
         qctl.wait_for_exit();
         return None;
     }
-    qctl.signal(Signal::SIGSTOP);
+    remove_guard(qctl.pid(), || qctl.signal(Signal::SIGSTOP));
     let keeper = world.wait_for_number_in_file("keeper");
     kill(Pid::from_raw(keeper), Signal::SIGKILL).unwrap();
     until_dead(keeper);

@@ -6,6 +6,18 @@ use std::collections::BTreeSet;
 use test_support::assert_safe;
 
 #[test]
+fn embedded_node_has_a_guard_with_another_executable() {
+    let Some(world) = world() else { return };
+    let mut a = Application::start(&world, "a", Some("found"));
+    a.order(&format!("create web {}", world.file("web").display()));
+    wait_for_worker(&world, |node| node == "a");
+    let guard = until("a guard", || world.guard("a"));
+    let executable = std::fs::read_link(format!("/proc/{guard}/exe")).unwrap();
+    assert_ne!(executable, example().canonicalize().unwrap());
+    assert!(a.finish(), "{}", a.errors());
+}
+
+#[test]
 fn three_programs_move_their_own_resource_and_fail_it_over() {
     let Some(world) = world() else { return };
     let mut a = Application::start(&world, "a", Some("found"));

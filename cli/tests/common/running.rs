@@ -83,6 +83,10 @@ impl RunningProcess {
         }
     }
 
+    pub(crate) fn pid(&self) -> Pid {
+        Pid::from_raw(self.process.id().cast_signed())
+    }
+
     pub(crate) fn signal(&self, signal: Signal) {
         if matches!(signal, Signal::SIGSTOP | Signal::SIGKILL) {
             self.signalled.set(true);

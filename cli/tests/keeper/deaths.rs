@@ -1,5 +1,6 @@
 //! Tests crashes and hangs of a group's monitor, its keeper process, or one after the other.
 
+use super::guard::remove_guard;
 use super::world::{World, distant_deadline, freezer_options, parent, state, until, until_dead};
 use nix::sys::signal::{Signal, kill};
 use quorum::monitor::{MonitorUpdate, State};
@@ -69,7 +70,7 @@ fn a_monitor_that_hangs_does_not_keep_a_group_running_past_its_deadline() {
         let service = world.service();
         service.start_with_short_deadline(|until| world.looping_start_request("web", until));
         let shell = service.shell("web");
-        world.signal(Signal::SIGSTOP);
+        remove_guard(world.monitor_pid(), || world.signal(Signal::SIGSTOP));
         until_frozen(&world, shell);
         world.signal(Signal::SIGCONT);
         service.until("web", |state| state == State::Frozen);

@@ -7,6 +7,7 @@
 
 mod deaths;
 mod groups;
+pub(crate) mod guard;
 mod priority;
 mod shutdown;
 mod sick_host;

@@ -1,5 +1,6 @@
 //! Freezing needs nothing that can run out, and a process that is stuck in the kernel is reported.
 
+use super::guard::remove_guard;
 use super::template::template_of;
 use super::world::{
     Service, World, deadline_in_ms, distant_deadline, freezer_options, parent, state, until,
@@ -20,7 +21,7 @@ fn start_sleeper(world: &World, service: &Service, name: &str, deadline: Instant
     world.wait_for_number_in_file(name)
 }
 
-fn is_frozen(pid: i32) -> bool {
+pub(super) fn is_frozen(pid: i32) -> bool {
     let cgroups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap();
     let own = cgroups.lines().find_map(|line| line.strip_prefix("0::/"));
     let cgroup = Cgroup::root()
@@ -85,7 +86,7 @@ fn keeper_without_free_descriptors_freezes_for_a_hung_monitor() {
     for options in freezer_options() {
         let world = World::new(options);
         let command = start_sleeper(&world, &world.service(), "web", deadline_in_ms(3000));
-        world.signal(Signal::SIGSTOP);
+        remove_guard(world.monitor_pid(), || world.signal(Signal::SIGSTOP));
         if options.is_empty() {
             // A cgroup is frozen even if the spare descriptors are useless.
             shortage::limit_descriptors(parent(command), 3);

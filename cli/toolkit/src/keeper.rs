@@ -1,8 +1,9 @@
-//! `qctl` in the hidden role of the keeper that supervises the command of `qctl arbitrate`.
+//! `qctl` in the hidden roles of the keeper and the guard of the command of `qctl arbitrate`.
 
 use crate::common::exit::{Exit, Failure};
 use clap::Parser;
-use quorum_arbiter::internal::roles::{KeeperRole, RoleError};
+use quorum_arbiter::internal::guard;
+use quorum_arbiter::internal::roles::{KeeperRole, RoleError, run_guard};
 use quorum_arbiter::keeper::ROLE;
 use std::ffi::OsString;
 
@@ -12,18 +13,25 @@ pub(crate) enum Role {
     /// The keeper that supervises a command for qctl
     #[command(name = ROLE, hide = true)]
     Keeper(KeeperRole),
+    /// The guard that acts if qctl and its keeper fail together
+    #[command(name = guard::ROLE, hide = true)]
+    Guard,
 }
 
 impl Role {
     /// Parses a role's arguments without the full parser, which would dominate its time and memory.
     pub(crate) fn from_arguments(arguments: &[OsString]) -> Option<Self> {
-        arguments.get(1).filter(|first| *first == ROLE)?;
+        arguments
+            .get(1)
+            .filter(|first| *first == ROLE || *first == guard::ROLE)?;
         Self::try_parse_from(arguments).ok()
     }
 
     pub(crate) fn run(self) -> Result<Exit, Failure> {
-        let Self::Keeper(keeper) = self;
-        Ok(keeper.run()?)
+        match self {
+            Self::Keeper(keeper) => Ok(keeper.run()?),
+            Self::Guard => Ok(run_guard()?),
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The hidden roles of `qctl` and of a program that embeds a node: the keeper of one command, the
 //! monitor of a cluster node's groups, the worker of a resource, the runner of a check program or
-//! of a roll's command, the launcher of a command, the watchdog keeper.
+//! of a roll's command, the launcher of a command, the watchdog keeper, the guard of keepers.
 //!
 //! Units, packages and helpers of earlier versions pass these arguments, so they never change.
 
@@ -8,8 +8,8 @@ use crate::roll::hook::runner;
 use clap::Parser;
 use quorum_api::exit::Exit;
 use quorum_arbiter::host::node_files::Places;
-use quorum_arbiter::internal::roles::{KeeperRole, RoleError, io_failure};
-use quorum_arbiter::internal::template;
+use quorum_arbiter::internal::roles::{KeeperRole, RoleError, io_failure, run_guard};
+use quorum_arbiter::internal::{guard, template};
 use quorum_arbiter::keeper;
 use quorum_resources::kinds::{CANNOT_RUN_HERE, worker};
 use quorum_resources::monitor::{self, Monitor, Settings, end_everything};
@@ -26,6 +26,9 @@ pub enum Role {
     /// The keeper that supervises a command for qctl
     #[command(name = keeper::ROLE, hide = true)]
     Keeper(KeeperRole),
+    /// The guard that acts if qctl and its keepers fail together
+    #[command(name = guard::ROLE, hide = true)]
+    Guard,
     /// The process from which a monitor forks its keepers
     #[command(skip)]
     Template(RawFd),
@@ -86,6 +89,7 @@ impl Role {
     pub(crate) fn is_requested(arguments: &[OsString]) -> bool {
         [
             keeper::ROLE,
+            guard::ROLE,
             monitor::ROLE,
             watchdog::ROLE,
             worker::ROLE,
@@ -105,6 +109,7 @@ impl Role {
     pub fn run(self) -> Result<Exit, RoleError> {
         match self {
             Self::Keeper(args) => args.run(),
+            Self::Guard => run_guard(),
             Self::Template(socket) => template::serve(socket)
                 .map(|()| Exit::Done)
                 .map_err(|error| io_failure("cannot supervise the command", &error)),
@@ -175,7 +180,7 @@ impl MonitorArgs {
         let ended = monitor.and_then(|monitor| {
             // Without a template, keepers only need more memory.
             let _best_effort = template::start();
-            monitor.run()
+            monitor.with_guard().run()
         });
         ended.map_err(|error| io_failure("cannot supervise groups", &error))?;
         Ok(Exit::Done)

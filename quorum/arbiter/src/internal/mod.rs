@@ -31,6 +31,11 @@ pub mod threads;
 pub mod units;
 pub mod wall_clock;
 
+/// The process that acts for a program's keepers if they fail together with it.
+pub mod guard {
+    pub use crate::keeper::guard::{Guard, ROLE, probe, serve};
+}
+
 /// The process from which a monitor forks its keepers.
 pub mod template {
     pub use crate::keeper::template::{requested_socket, serve, start, stop};

@@ -63,6 +63,15 @@ impl KeeperRole {
     }
 }
 
+/// Runs as a guard until its program and all commands are gone.
+///
+/// # Errors
+/// Returns what the process should print, and its exit code.
+pub fn run_guard() -> Result<Exit, RoleError> {
+    super::guard::serve().map_err(|error| io_failure("cannot guard commands", &error))?;
+    Ok(Exit::Done)
+}
+
 /// Why a helper process failed.
 #[derive(Debug)]
 pub struct RoleError {

@@ -4,6 +4,7 @@
 use super::ROLE;
 use super::cgroup::Cgroup;
 use super::family::{Family, Freezing};
+use super::guard::{self, Ward};
 use super::keep::DeadlineAction;
 use super::message::{KeeperOrder, Report, nanoseconds};
 use super::pre_exec::pass_descriptors;
@@ -46,6 +47,7 @@ pub struct Job {
     /// The timer that follows `deadline`. A keeper that has to be executed does without it.
     pub(super) timer: Option<OwnedFd>,
     pub(super) output: Option<OwnedFd>,
+    pub(super) guard: Option<Arc<guard::Shared>>,
 }
 
 impl Job {
@@ -63,6 +65,7 @@ impl Job {
             deadline: None,
             timer: None,
             output: None,
+            guard: None,
         }
     }
 
@@ -127,7 +130,7 @@ pub enum CommandUpdate {
 /// A command that runs under its keeper.
 #[derive(Debug)]
 pub struct SupervisedCommand {
-    channel: Arc<UnixStream>,
+    channel: Channel,
     /// Locked only briefly, and never while waiting for the keeper to exit.
     keeper: Arc<Mutex<SpawnedChild>>,
     /// The command's cgroup, without the keeper's descendants.
@@ -148,11 +151,17 @@ impl SupervisedCommand {
         let listener = ReservedThread::new("keeper-reports")?;
         let family = Family::prepared(None, job.cgroup.clone());
         let left = Family::new(None, job.cgroup.clone());
-        let (process, ours) = fork_keeper(&job).map_or_else(|| execute_keeper(job), Ok)?;
-        let channel = Arc::new(ours);
+        let ward = Ward::enter(&job);
+        let started = fork_keeper(&job).map_or_else(|| execute_keeper(job), Ok);
+        let (process, ours) = started.inspect_err(|_| ward.iter().for_each(Ward::remove))?;
+        let socket = Arc::new(ours);
+        if let Some(ward) = &ward {
+            ward.set_keeper(process.pid(), Arc::clone(&socket));
+        }
+        let channel = Channel { socket, ward };
         let keeper = Arc::new(Mutex::new(process));
         let kept = Self {
-            channel: Arc::clone(&channel),
+            channel: channel.clone(),
             keeper: Arc::clone(&keeper),
             family,
         };
@@ -168,7 +177,7 @@ impl SupervisedCommand {
     /// Lets the command run while `ownership` is proved, and fences it when ownership is lost.
     /// If no thread can be started for that, fences it now.
     pub fn follow(&self, ownership: Ownership) {
-        let channel = Arc::clone(&self.channel);
+        let channel = self.channel.clone();
         let relay = move || relay_ownership_proofs(&channel, &ownership);
         if threads::spawn("proofs", relay).is_err() {
             self.fence();
@@ -226,7 +235,23 @@ impl SupervisedCommand {
     }
 
     fn send(&self, order: KeeperOrder) {
-        send(&self.channel, order);
+        self.channel.send(order);
+    }
+}
+
+/// The way to a command's keeper, and to its guard.
+#[derive(Clone, Debug)]
+struct Channel {
+    socket: Arc<UnixStream>,
+    ward: Option<Ward>,
+}
+
+impl Channel {
+    fn send(&self, order: KeeperOrder) {
+        if let Some(ward) = &self.ward {
+            ward.observe(order);
+        }
+        send(&self.socket, order);
     }
 }
 
@@ -289,24 +314,21 @@ fn execute_keeper(job: Job) -> io::Result<(SpawnedChild, UnixStream)> {
 }
 
 /// Forwards each proof of ownership to the keeper, and finally the loss of ownership.
-fn relay_ownership_proofs(channel: &UnixStream, ownership: &Ownership) {
+fn relay_ownership_proofs(channel: &Channel, ownership: &Ownership) {
     let mut proved_until = ownership.proved_until();
-    send(
-        channel,
-        KeeperOrder::Until(proved_until.elapsed_since_zero()),
-    );
+    channel.send(KeeperOrder::Until(proved_until.elapsed_since_zero()));
     loop {
         match ownership.wait_for_proof_beyond(proved_until) {
             Ok(further) => {
                 proved_until = further;
-                send(channel, KeeperOrder::Until(further.elapsed_since_zero()));
+                channel.send(KeeperOrder::Until(further.elapsed_since_zero()));
             }
-            Err(_fenced) => return send(channel, KeeperOrder::Fence),
+            Err(_fenced) => return channel.send(KeeperOrder::Fence),
         }
     }
 }
 
-fn send(mut channel: &UnixStream, order: KeeperOrder) {
+pub(super) fn send(mut channel: &UnixStream, order: KeeperOrder) {
     // Errors are safe to ignore: the keeper process still enforces the last deadline that it
     // received.
     let _ignored = channel.write(order.line().as_bytes());
@@ -317,13 +339,13 @@ fn lock(keeper: &Mutex<SpawnedChild>) -> MutexGuard<'_, SpawnedChild> {
 }
 
 fn listen_for_reports(
-    channel: &UnixStream,
+    channel: &Channel,
     keeper: &Mutex<SpawnedChild>,
     left: &Family,
     mut notify: impl FnMut(CommandUpdate),
 ) {
     let mut final_report = None;
-    for line in BufReader::with_capacity(REPORT_BUFFER_BYTES, channel).lines() {
+    for line in BufReader::with_capacity(REPORT_BUFFER_BYTES, &*channel.socket).lines() {
         let Some(report) = line.ok().as_deref().and_then(Report::parse) else {
             break;
         };
@@ -339,12 +361,10 @@ fn listen_for_reports(
     lock(keeper).kill();
     wait_for_exit(pid);
     let _status = lock(keeper).wait();
-    // Report only now, when everything that the keeper held has been released.
-    if let Some(report) = final_report {
-        return notify(CommandUpdate::Told(report));
-    }
-    while !(kill_orphans() & left.destroy()) {
+    while final_report.is_none() && !(kill_orphans() & left.destroy()) {
         std::thread::sleep(KILL_INTERVAL);
     }
-    notify(CommandUpdate::KeeperDied);
+    channel.ward.iter().for_each(Ward::remove);
+    // Report only now, when everything that the keeper held has been released.
+    notify(final_report.map_or(CommandUpdate::KeeperDied, CommandUpdate::Told));
 }

@@ -19,6 +19,7 @@
 //! * no descendant outlives its keeper, which sends [`Report::Ended`] only when none is left;
 //! * a killed keeper takes its command with it: the kernel kills the command, and the keeper's
 //!   parent kills the rest;
+//! * if a keeper and its parent fail together, the parent's guard process acts for the keeper;
 //! * all times are on CLOCK_BOOTTIME, so a host that resumes from suspend notices that it is late.
 //!
 //! A program that uses this module calls [`keep()`] when its first argument is [`ROLE`], and starts
@@ -27,6 +28,7 @@
 mod cgroup;
 pub mod deadline;
 pub mod family;
+pub(crate) mod guard;
 mod job_transfer;
 mod keep;
 mod kept;
@@ -48,7 +50,7 @@ pub use message::{DEADLINE_EXPIRED_ERRNO, Report};
 pub use pre_exec::{
     begin_session, catch_sigterm, default_sigchld, die_with_parent, unblock_signals,
 };
-pub use processes::{children, descendants};
+pub use processes::{Process, children, descendants};
 pub use spawned::SpawnedChild;
 
 crate::compat::aliases!(keeper);

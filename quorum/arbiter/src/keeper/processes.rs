@@ -1,8 +1,9 @@
 //! Reads the process tree and thread states from /proc.
 
 use nix::unistd::Pid;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{read_dir, read_to_string};
+use std::fs::{read, read_dir, read_to_string};
 use std::path::Path;
 use std::sync::OnceLock;
 
@@ -86,6 +87,37 @@ impl ChildrenByParent {
 
     fn children(&self, parent: Pid) -> Vec<Pid> {
         self.0.get(&parent.as_raw()).cloned().unwrap_or_default()
+    }
+}
+
+/// A process, as opposed to a later one with the same PID. An older process sorts first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct Process {
+    /// When the process started, in clock ticks since boot.
+    start_ticks: u64,
+    pid: i32,
+}
+
+impl Process {
+    /// Identifies the process that has this PID now.
+    #[must_use]
+    pub fn of(pid: Pid) -> Option<Self> {
+        /// The index of `starttime` among the fields that follow the program's name.
+        const FIELD_INDEX: usize = 19;
+        let stat = read(format!("/proc/{pid}/stat")).ok()?;
+        let stat = String::from_utf8_lossy(&stat);
+        let field = stat.rsplit_once(") ")?.1.split(' ').nth(FIELD_INDEX)?;
+        Some(Self {
+            start_ticks: field.parse().ok()?,
+            pid: pid.as_raw(),
+        })
+    }
+
+    /// Returns the PID, unless the process has been reaped.
+    #[must_use]
+    pub fn pid(self) -> Option<Pid> {
+        let pid = Pid::from_raw(self.pid);
+        (Self::of(pid) == Some(self)).then_some(pid)
     }
 }
 

@@ -13,8 +13,8 @@
 //! The service starts a monitor with [`Client::launch`] and controls it through a [`Client`]. The
 //! service extends the deadlines for as long as it is allowed to run the groups. Without an
 //! extension, each group is frozen at its deadline. Both its keeper and the monitor do this, so the
-//! freeze happens even if one of them hangs or dies. A service that is allowed to run the group can
-//! then thaw it, or kill it without thawing it.
+//! freeze happens even if one of them hangs or dies, and the monitor's guard does it if both do. A
+//! service that is allowed to run the group can then thaw it, or kill it without thawing it.
 //!
 //! A restarted node service reconnects and requests the [list](Client::list) of groups. The list
 //! includes the *assignment* under which each group was started. The monitor treats the assignment

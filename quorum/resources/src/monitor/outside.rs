@@ -12,11 +12,11 @@ use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::unistd::Pid;
 use quorum_arbiter::host::now;
 use quorum_arbiter::internal::{descriptors, threads};
-use quorum_arbiter::keeper::{Cgroup, Family, Freezing, children};
+use quorum_arbiter::keeper::{Cgroup, Family, Freezing, Process, children};
 use quorum_core::kinds::TypeFacts;
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{read, read_dir, read_link};
+use std::fs::{read_dir, read_link};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -115,29 +115,13 @@ pub fn signal_command(common_socket: &Path, name: &str, signal: &str) -> Outcome
             let keepers = find_keepers(monitor, &places::groups_directory(&socket));
             // The keeper's other children are orphans of the command, and so are younger.
             let children = children(*keepers.get(name)?).into_iter();
-            children
-                .filter_map(|pid| Some((start_ticks(pid)?, pid)))
-                .min()
+            children.filter_map(Process::of).min()?.pid()
         });
-    let (_, main) = main.ok_or_else(|| Trouble("its process was not found".into()))?;
+    let main = main.ok_or_else(|| Trouble("its process was not found".into()))?;
     let sent = format!("SIG{signal}")
         .parse()
         .and_then(|signal: Signal| kill(main, signal));
     sent.map_err(|why| Trouble(format!("cannot send {signal}: {why}")))
-}
-
-/// Returns when a process started, in clock ticks since boot.
-fn start_ticks(pid: Pid) -> Option<u64> {
-    /// The index of `starttime` among the fields that follow the program's name.
-    const FIELD_INDEX: usize = 19;
-    let stat = read(format!("/proc/{pid}/stat")).ok()?;
-    let stat = String::from_utf8_lossy(&stat);
-    stat.rsplit_once(") ")?
-        .1
-        .split(' ')
-        .nth(FIELD_INDEX)?
-        .parse()
-        .ok()
 }
 
 /// Freezes all resources, and then hides each from its clients. Returns the outcomes in the same

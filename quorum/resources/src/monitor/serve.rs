@@ -15,6 +15,7 @@ use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFl
 use quorum_arbiter::host::now;
 use quorum_arbiter::host::panics::abort_on_panic;
 use quorum_arbiter::host::realtime::make_thread_preferred;
+use quorum_arbiter::internal::guard::Guard;
 use quorum_arbiter::internal::{descriptors, memory, oom, periodic, template};
 use quorum_arbiter::keeper::deadline::Deadline;
 use quorum_arbiter::keeper::pre_exec::raise_file_limit;
@@ -87,6 +88,7 @@ pub struct Monitor {
     deadline: Deadline,
     /// The timer for which the keepers wait.
     keeper_timer: SharedTimer,
+    guard: Option<Guard>,
     clients: Vec<Connection>,
     groups: BTreeMap<String, Entry>,
     /// The number of entries created so far.
@@ -152,6 +154,7 @@ impl Monitor {
             timer: TimerFd::new(ClockId::CLOCK_BOOTTIME, TimerFlags::TFD_CLOEXEC)?,
             deadline: Deadline::new()?,
             keeper_timer: SharedTimer::new()?,
+            guard: None,
             clients: Vec::new(),
             groups: BTreeMap::new(),
             count: 0,
@@ -168,6 +171,16 @@ impl Monitor {
         let _unprivileged = monitor.deadline.lock_in_memory();
         monitor.adopt_leftovers()?;
         Ok(monitor)
+    }
+
+    /// Starts a guard for the groups. The program must have that role.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_guard(mut self) -> Self {
+        self.guard = Guard::start(Some(&self.deadline), |text| {
+            let _closed = writeln!(io::stderr(), "warning: {text}");
+        });
+        self
     }
 
     /// Adds entries for the groups that an earlier monitor left behind, so that this monitor kills
@@ -224,7 +237,8 @@ impl Monitor {
             let done = now();
             self.timers_paused_until = done + done.saturating_since(at);
         }
-        // The template would keep the monitor's cgroup from being removed.
+        // These processes would keep the monitor's cgroup from being removed.
+        self.guard = None;
         template::stop();
         self.places.clean_up();
         Ok(())
@@ -419,7 +433,10 @@ impl Monitor {
             .map_err(|error| refusal_from_io_error(&error))?;
         let name = start.group.clone();
         let on_fate = move |fate| send_event(GroupEvent::Fate(fate));
-        let deadline = |job| self.keeper_timer.share(&self.deadline, job);
+        let deadline = |job| {
+            let job = Guard::cover(self.guard.as_ref(), job);
+            self.keeper_timer.share(&self.deadline, job)
+        };
         let entry = Entry::start(start, number, &self.places, deadline, on_fate, on_hook_done);
         // A failed start must not look like a resource to the service or the next monitor.
         if matches!(entry, Err(Refusal::System { .. })) && self.places.kill_leftovers(&name) {

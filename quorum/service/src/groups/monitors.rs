@@ -108,12 +108,14 @@ pub(crate) struct ResourceContext {
 
 impl Monitors {
     /// Starts the supervisor thread, which immediately asks the monitors what they are running.
+    /// `inherited` is the end of the lease that the previous service has published.
     pub(crate) fn start(
         probes: &Probes,
         program: PathBuf,
         socket: &Path,
         context: ResourceContext,
         times: &ClusterTimes,
+        inherited: Instant,
         emit: impl Fn(MonitorEvent) + Clone + Send + 'static,
     ) -> std::io::Result<Self> {
         let watchdog = Arc::new(StartGuard::new(
@@ -129,7 +131,7 @@ impl Monitors {
         let (dir, report) = (socket.parent().unwrap_or(socket).to_owned(), emit.clone());
         let report = move |text| report(MonitorEvent::Error(text));
         let supervisor = Supervisor {
-            backstop: Backstop::start(connected.clone(), dir, times, report)?,
+            backstop: Backstop::start(connected.clone(), dir, times, inherited, report)?,
             next_poll: now() + POLL_INTERVAL,
             context,
             emit: Box::new(emit),

@@ -216,6 +216,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         let _ended = to.send(Event::Readiness(Box::new(found)));
     })?;
     networks::watch(&probes, inbox_tx.clone(), fitness.network_change_callback())?;
+    let rights = Rights::open(&places.run);
     let to = inputs.clone();
     let monitors = Monitors::start(
         &probes,
@@ -223,6 +224,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         &places.monitor(),
         context,
         &times,
+        rights.deadline(),
         move |heard| {
             let _ended = to.send(Input::Monitor(heard));
         },
@@ -260,7 +262,6 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
     } else {
         None
     };
-    let rights = Rights::open(&places.run);
     let history = Recorder::open(&places.state, &seat, &node, times, rights.deadline())?;
     let mut timers = TimerTable::new(inputs.wrapping(|()| Input::PartWoken));
     Ok(Service {

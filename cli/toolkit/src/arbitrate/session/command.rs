@@ -6,6 +6,7 @@ use crate::arbitrate::mount::Mount;
 use crate::arbitrate::record::What;
 use crate::common::clock::since_boot;
 use nix::unistd::Pid;
+use quorum_arbiter::internal::guard::Guard;
 use quorum_arbiter::keeper::{
     Cgroup, CommandUpdate, DEADLINE_EXPIRED_ERRNO, DeadlineAction, Job, Report, SpawnedChild,
     SupervisedCommand, unblock_signals,
@@ -22,6 +23,16 @@ static CGROUP_NAME: LazyLock<String> =
     LazyLock::new(|| format!("qctl-command-{}-{}", Pid::this(), since_boot().as_nanos()));
 
 impl Session<'_> {
+    /// Starts the guard process if there is a command, so that it is ready before the takeover.
+    pub(super) fn start_guard(&mut self) {
+        if !self.args.command.is_empty() {
+            let inbox = self.inbox_tx.clone();
+            self.guard = Guard::start(None, move |text| {
+                let _loop_is_over = inbox.try_send(Message::Unguarded(text));
+            });
+        }
+    }
+
     /// Starts the command under a keeper process, which tracks the proof of disk ownership. Returns
     /// an input for `Tenancy` if the start cannot even be attempted.
     pub(super) fn start_command(&mut self) -> Option<Input> {
@@ -41,6 +52,7 @@ impl Session<'_> {
         let job = Job::new(command, ownership.proved_until(), at_the_end)
             .with(self.environment())
             .in_cgroup(self.command_cgroup());
+        let job = Guard::cover(self.guard.as_ref(), job);
         let inbox = self.inbox_tx.clone();
         let kept = self.arbiter.lock_descriptors().and_then(|locks| {
             SupervisedCommand::start(job.holding(locks), move |fate| {

@@ -61,6 +61,7 @@ use quorum_arbiter::arbiter::{
     Arbiter, ArbiterEvent, ContendOptions, Notice, Scheduling, make_thread_urgent, now,
 };
 use quorum_arbiter::internal::epoch_file::EpochFile;
+use quorum_arbiter::internal::guard::Guard;
 use quorum_arbiter::internal::hand_over::Successor;
 use quorum_arbiter::internal::presence::{Presence, PresenceFile, Program};
 use quorum_arbiter::internal::rehearsal::Report;
@@ -115,6 +116,8 @@ enum Message {
     LogClosed,
     /// The command of `--then` has exited.
     ThenExited(String),
+    /// The guard process cannot be started.
+    Unguarded(String),
     /// A finding from reading the log back.
     LogFinding(Finding),
     /// A step of the takeover would fail, or works again.
@@ -155,6 +158,7 @@ struct Session<'a> {
     /// The result of the log claim that is currently being handled.
     claim_result: Option<Result<Arc<OwnedLog>, LogError>>,
     command: Option<SupervisedCommand>,
+    guard: Option<Guard>,
     /// The number of the arbiter's term, which increases when it resumes after a pause.
     term: u64,
     /// Whether the command would survive a pause under `--freeze-for`, as last reported.
@@ -280,6 +284,7 @@ pub(super) fn run(
         claimed: None,
         claim_result: None,
         command: None,
+        guard: None,
         term: 1,
         is_protected: true,
         signals,
@@ -305,6 +310,7 @@ pub(super) fn run(
     session.spawn_inbox_forwarders();
     session.restore_earlier_queueing();
     let mount_rehearsal = session.start_mount_rehearsal();
+    session.start_guard();
     let _rehearsal = session.start_rehearsal(&config, &context.global);
     // This thread feeds the arbiter, so it needs the same priority as the arbiter's threads. Those
     // threads already report if the priority is denied.
@@ -422,7 +428,7 @@ impl Session<'_> {
             }
             Message::Rehearsal(report) => self.on_rehearsal_report(&report),
             Message::MountObstacle(obstacle) => self.on_mount_obstacle(obstacle),
-            Message::Queueing(why) => self.print_remark(&why),
+            Message::Queueing(why) | Message::Unguarded(why) => self.print_remark(&why),
             Message::LogClosed => self.arbiter.release(),
             Message::LogFinding(Finding::Superseded) => {
                 // The next claim decides whether the term can continue.

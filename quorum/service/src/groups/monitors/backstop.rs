@@ -9,8 +9,8 @@
 //! * it acts only after the deadline that the monitor was last given, so it never stops what may
 //!   run;
 //! * a resource stays overdue until a search has either found it or shown that it is gone;
-//! * a restarted service does not know the deadlines that its predecessor gave, and assumes the
-//!   latest possible one until the monitor has reported them;
+//! * a restarted service takes the lease that its predecessor has published as the deadline, until
+//!   the monitor has reported its own. A restart therefore gives a hung monitor no second lease;
 //! * the monitor is ordered to freeze whatever was frozen from here. Otherwise it could wake up to
 //!   a renewed lease and take a frozen resource for a running one. The usual thaw then applies.
 
@@ -32,7 +32,8 @@ use std::time::Duration;
 pub(super) struct Backstop {
     shared: Arc<Shared>,
     wake: SyncSender<()>,
-    lease: Duration,
+    /// The end of the lease that the previous service has published.
+    inherited: Instant,
 }
 
 struct Shared {
@@ -50,8 +51,7 @@ struct GuardedResources(BTreeMap<(String, String), Phase>);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
-    /// The monitor has not replied to this service yet. Contains an upper bound on any deadline set
-    /// by the previous service.
+    /// The monitor has not replied to this service yet. Contains the previous service's deadline.
     Inherited(Instant),
     /// The resource may run until this time, or until the common deadline if that is later.
     Leased(Instant),
@@ -89,6 +89,7 @@ impl Backstop {
         monitors: ConnectedMonitors,
         dir: PathBuf,
         times: &ClusterTimes,
+        inherited: Instant,
         report: impl Fn(String) + Send + 'static,
     ) -> std::io::Result<Self> {
         descriptors::reserve(descriptors::FOR_MANY_THREADS)?;
@@ -105,20 +106,18 @@ impl Backstop {
         std::thread::Builder::new()
             .name("backstop".into())
             .spawn(move || for_thread.run(&woken, grace, report))?;
-        let lease = times.with_drift_margin(times.lease);
         Ok(Self {
             shared,
             wake,
-            lease,
+            inherited,
         })
     }
 
     /// Starts guarding the resources that this monitor was already running when the service
     /// started.
     pub(super) fn guard_inherited_resources(&self, monitor: &str) {
-        let latest = now() + self.lease;
         for name in outside::names(&socket_in(&self.shared.dir, monitor)) {
-            self.set_phase(monitor, &name, Phase::Inherited(latest));
+            self.set_phase(monitor, &name, Phase::Inherited(self.inherited));
         }
     }
 
@@ -276,8 +275,10 @@ impl Shared {
 
 #[cfg(test)]
 mod tests {
-    use super::{ConnectedMonitors, GuardedResources, Phase, Shared};
+    use super::{Backstop, ConnectedMonitors, GuardedResources, Phase, Shared, now};
     use quorum_core::Instant;
+    use quorum_core::ids::Mode;
+    use quorum_core::times::{ClusterTimes, Profile};
     use std::time::Duration;
 
     #[test]
@@ -300,6 +301,26 @@ mod tests {
         assert!(overdue(200, 900).is_empty(), "the lease was renewed");
         assert_eq!(overdue(300, 900), ["unreached"], "it got no renewal");
         assert_eq!(overdue(900, 900), ["adopted", "started", "unreached"]);
+    }
+
+    #[test]
+    fn a_restart_gives_a_hung_monitor_no_second_lease() {
+        let dir = std::env::temp_dir().join(format!("qctl-inherited-{}", std::process::id()));
+        let files = dir.join("monitor.sock.groups");
+        std::fs::create_dir_all(&files).unwrap();
+        std::fs::write(files.join("web"), "").unwrap();
+        let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
+        let published = now() + Duration::from_secs(3600);
+        let monitors = ConnectedMonitors::default();
+        let backstop = Backstop::start(monitors, dir.clone(), &times, published, drop).unwrap();
+        backstop.guard_inherited_resources("monitor");
+        // The lease that the new service gets does not reach that monitor.
+        let renewed = published + times.lease;
+        assert_eq!(
+            backstop.shared.lock().next_deadline(renewed),
+            Some(published)
+        );
+        std::fs::remove_dir_all(dir).unwrap();
     }
 
     #[test]

@@ -58,6 +58,7 @@ impl Fixture {
             &socket,
             context,
             &times,
+            Instant::ZERO,
             move |received| {
                 let _over = sender.send(received);
             },

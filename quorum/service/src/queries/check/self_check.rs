@@ -6,7 +6,7 @@ use crate::disks::Finder;
 use crate::disks::is_wwid;
 use crate::probes::certificate::CertificateDates;
 use qlog::Storage;
-use quorum_arbiter::internal::{memory, threads};
+use quorum_arbiter::internal::{guard, memory, threads};
 use quorum_arbiter::lun::Lun;
 use quorum_core::arbitration::{Mode, NodeNumber};
 use quorum_core::database::Database;
@@ -80,6 +80,8 @@ pub(crate) struct Look {
     pub(super) state_fault: Option<String>,
     /// Why the node's service could not lock its memory.
     pub(super) memory_lock_denial: Option<String>,
+    /// Why the node cannot run a guard process.
+    pub(super) guard_failure: Option<String>,
     /// Whether systemd would take over the node's watchdog at a forced reboot.
     pub(super) has_reboot_watchdog: bool,
     /// The node's HTTPS certificate, if access is open.
@@ -113,6 +115,7 @@ impl Task {
             late_us: micros(measure_timer_lateness()),
             missing: programs.filter(|program| !is_installed(program)).collect(),
             memory_lock_denial: memory::denial(),
+            guard_failure: guard::probe().err().map(|why| why.to_string()),
             has_reboot_watchdog: views
                 .nodes
                 .get(&self.seat.own_name)

@@ -49,6 +49,7 @@ impl Comparison<'_> {
             .chain(self.watchdog_warnings())
             .chain(self.tolerance_warnings())
             .chain(self.memory_warnings())
+            .chain(self.guard_warnings())
             .chain(self.duplicate_warnings());
         let slow = self.disks_rated(Fit::Marginal);
         let others = others.chain(slow.map(|(text, next)| warning("times", text, next)));
@@ -90,6 +91,17 @@ impl Comparison<'_> {
                 "{node} cannot lock its memory, so a stalled system disk can keep it from freezing its groups: {why}"
             );
             let next = format!("give the service on {node} CAP_IPC_LOCK or LimitMEMLOCK=infinity, then reboot {node}");
+            Some(warning("fencing", text, next))
+        })
+    }
+
+    fn guard_warnings(&self) -> impl Iterator<Item = Finding> {
+        self.replies.iter().filter_map(|(node, reply)| {
+            let why = reply.self_check.guard_failure.as_ref()?;
+            let text = format!(
+                "{node} cannot run a guard process, so its groups keep running if all its qctl processes are stopped or killed: {why}"
+            );
+            let next = format!("let the dynamic loader run the program on {node}, or: qctl node watchdog set {node}");
             Some(warning("fencing", text, next))
         })
     }
