@@ -217,3 +217,88 @@ fn helpers_that_outlive_a_clean_stop_are_no_timeout() {
         }
     }
 }
+
+/// A type whose service is a file of its node. While `NODE.hangs` exists, its check hangs.
+const FILE_TYPE: &str = r#"#!/bin/sh
+cd "$(dirname "$0")"
+case $1 in
+start) touch "$QCTL_NODE.runs" ;;
+stop | clear) rm -f "$QCTL_NODE.runs" ;;
+check)
+  while [ -e "$QCTL_NODE.hangs" ]; do touch "$QCTL_NODE.hung"; sleep 0.1; done
+  [ -e "$QCTL_NODE.runs" ] || exit 7 ;;
+*) exit 3 ;;
+esac
+"#;
+
+fn file_group(world: &World, setting: &str) -> String {
+    write_script(&world.file("type"), FILE_TYPE);
+    format!(
+        "[groups.shop]\nprefer = ['a', 'c']\n[groups.shop.resources.daemon]\nkind = 'program'\n\
+         is_alive_s = 1\n{setting}\nparameters.command = '{}'\n",
+        world.file("type").display()
+    )
+}
+
+#[test]
+fn new_resource_starts_only_when_it_runs_on_no_other_node() {
+    let world = World::cluster(&["a", "b"]);
+    fs::write(world.file("b.runs"), "").unwrap();
+    let group = file_group(&world, "").replace(", 'c'", "");
+    apply(&world, "a", group, &["--yes"]);
+    wait_for_problem(&world, "waits for daemon to stop on b", true);
+    wait_for_problem(&world, "shop.daemon runs on b without its group", true);
+    assert!(!world.file("a.runs").exists());
+    fs::remove_file(world.file("b.runs")).unwrap();
+    wait_for_file(&world, "a.runs", true);
+
+    // Beside a running group, a stray is only a condition.
+    fs::write(world.file("b.runs"), "").unwrap();
+    wait_for_problem(&world, "shop.daemon runs on b without its group", true);
+    fs::remove_file(world.file("a.runs")).unwrap();
+    wait_for_file(&world, "a.runs", true);
+    world
+        .run_line("a", "resource set shop.daemon strays=ignore")
+        .done();
+    wait_for_problem(&world, "without its group", false);
+}
+
+#[test]
+fn stray_blocks_a_move_and_a_failover_unless_it_is_only_reported() {
+    let world = World::cluster(&["a", "b", "c"]);
+    apply(&world, "a", file_group(&world, ""), &["--yes"]).done();
+    wait_for_file(&world, "a.runs", true);
+    fs::write(world.file("b.runs"), "").unwrap();
+    until("the stray to prevent a move", || {
+        let plan = world.run_line("a", "group move shop c --dry-run");
+        plan.document
+            .to_string()
+            .contains("daemon to stop on b")
+            .then_some(())
+    });
+    world.run_line("a", "node pause b").done();
+    world.kill_host("a");
+    until("the failover to wait", || {
+        let problems = world.run_line("c", "status").document["problems"].to_string();
+        problems
+            .contains("waits for daemon to stop on b")
+            .then_some(())
+    });
+    assert!(!world.file("c.runs").exists());
+    world
+        .run_line("c", "resource set shop.daemon strays=report")
+        .done();
+    wait_for_file(&world, "c.runs", true);
+}
+
+#[test]
+fn hung_agent_does_not_prevent_a_failover() {
+    let world = World::cluster(&["a", "b", "c"]);
+    apply(&world, "a", file_group(&world, ""), &["--yes"]).done();
+    wait_for_file(&world, "a.runs", true);
+    fs::write(world.file("b.hangs"), "").unwrap();
+    wait_for_file(&world, "b.hung", true);
+    world.kill_host("a");
+    wait_for_file(&world, "c.runs", true);
+    fs::remove_file(world.file("b.hangs")).unwrap();
+}

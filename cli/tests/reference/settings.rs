@@ -327,6 +327,11 @@ const KEY_DESCRIPTIONS: &[(&str, &str, &str)] = &[
         "none",
     ),
     (
+        "resources/strays",
+        "what it means if its agent [finds it on another node](../operate/strays.md)",
+        "`block`; `report` if it was added before level 7",
+    ),
+    (
         "resources/use_secrets",
         "the [secrets](../operate/secrets.md) that it gets",
         "none",

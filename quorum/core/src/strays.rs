@@ -5,6 +5,7 @@
 //!
 //! Invariants:
 //! * only work that a probe has found to be the cluster's own is stopped;
+//! * work counts as running only while probes keep confirming that;
 //! * nothing is stopped while one of its groups is held, or is on this node;
 //! * each resource type has its own rate and its own limit of actions, so a hung daemon delays only
 //!   the probes that would ask it.
@@ -22,6 +23,9 @@ const ABSENCE: Duration = Duration::from_secs(5);
 
 /// The interval between probes of work that is not known to be absent.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long a probe that has found work running remains valid.
+const RUNNING_VALIDITY: Duration = Duration::from_secs(30);
 
 /// How long after the service's start a daemon may still restart what it ran before the boot.
 const BOOT_PERIOD: Duration = Duration::from_mins(10);
@@ -100,6 +104,8 @@ struct Entry {
     must_stop: bool,
     /// Whether the last probe since the target changed found that the work does not run.
     is_absent: bool,
+    /// Whether a probe has ended since the target changed, with any result.
+    is_probed: bool,
 }
 
 #[derive(Debug)]
@@ -140,6 +146,8 @@ pub struct Prober {
     entries: BTreeMap<String, Entry>,
     lanes: BTreeMap<String, Lane>,
     strays: BTreeMap<String, Stray>,
+    /// The work that the last probe has found running, with the end of that result's validity.
+    found_running: BTreeMap<String, Instant>,
 }
 
 impl Prober {
@@ -152,6 +160,7 @@ impl Prober {
             entries: BTreeMap::new(),
             lanes: BTreeMap::new(),
             strays: BTreeMap::new(),
+            found_running: BTreeMap::new(),
         }
     }
 
@@ -165,6 +174,7 @@ impl Prober {
         }
         if target.as_ref().is_none_or(|target| target.is_assigned) {
             self.strays.remove(work);
+            self.found_running.remove(work);
         }
         let Some(target) = target else { return };
         if let Some(running) = self
@@ -188,6 +198,7 @@ impl Prober {
                 has_failed: false,
                 must_stop: false,
                 is_absent: false,
+                is_probed: false,
             },
         );
     }
@@ -201,6 +212,7 @@ impl Prober {
         is_in_use: impl Fn(&str) -> bool,
     ) -> Vec<(String, ProbeAction)> {
         let mut actions = Vec::new();
+        self.found_running.retain(|_, until| now < *until);
         if has_lease {
             self.on_lease(now);
         } else if self.leased_at.is_some() || now < self.started + JOIN_WAIT {
@@ -287,6 +299,11 @@ impl Prober {
             matches!(sighting, Sighting::Failed(_)),
         );
         entry.is_absent = matches!(sighting, Sighting::Absent | Sighting::Dormant);
+        entry.is_probed = true;
+        self.found_running.remove(work);
+        if matches!(sighting, Sighting::Own | Sighting::Unproven) {
+            (self.found_running).insert(work.to_owned(), now + RUNNING_VALIDITY);
+        }
         let known = self.strays.remove(work);
         entry.due = now + RETRY_INTERVAL.min(entry.target.interval);
         let stray = match sighting {
@@ -333,6 +350,18 @@ impl Prober {
         entry.is_none_or(|one| one.target.is_assigned || one.is_absent && !is_probing)
     }
 
+    /// Returns whether the work needs a probe, and none has ended since it was [set](Self::set).
+    #[must_use]
+    pub fn awaits_probe(&self, work: &str) -> bool {
+        let entry = self.entries.get(work);
+        entry.is_some_and(|one| !one.target.is_assigned && !one.is_probed)
+    }
+
+    /// Returns the work that a recent probe has found running.
+    pub fn found_running(&self) -> impl Iterator<Item = &String> {
+        self.found_running.keys()
+    }
+
     /// Returns the work that is not known to be absent, by name.
     #[must_use]
     pub const fn strays(&self) -> &BTreeMap<String, Stray> {
@@ -346,6 +375,7 @@ impl Timed for Prober {
             let firsts = lane.urgent.first().into_iter().chain(lane.periodic.first());
             firsts.map(|(due, _)| lane.ready_at.max(*due))
         });
+        let lanes = lanes.chain(self.found_running.values().copied());
         lanes.chain(self.leased_at.is_none().then(|| self.started + JOIN_WAIT))
     }
 }

@@ -4,6 +4,7 @@
 //! group WORK elsewhere|here|held|deleted                      what the database says
 //! host WORK absent|dormant|own|stuck|foreign|broken|hung|used   what is on this node
 //! lease true|false
+//! running                                                     prints what blocks a start
 //! wait SECONDS                                                prints actions and reports
 //! ```
 
@@ -89,6 +90,10 @@ impl Runner for World {
             "group" => self.set_group(&first, &state),
             "host" => drop(self.host.insert(first, state)),
             "lease" => self.has_lease = first.parse()?,
+            "running" => {
+                let found = Vec::from_iter(self.prober.found_running());
+                lines.push(format!("running: {found:?}\n"));
+            }
             "wait" => {
                 for _ in 0..first.parse::<u32>()? {
                     for (work, action) in self.step() {

@@ -8,6 +8,17 @@ use crate::database::Refusal;
 use crate::kinds::TypeFacts;
 use crate::views::{Group, Resource, Views};
 
+impl Verb {
+    /// Returns whether a resource that appears with this change is new, as opposed to renamed or
+    /// restored.
+    pub(super) const fn creates_resources(&self) -> bool {
+        matches!(
+            self,
+            Self::CreateGroup { .. } | Self::AddResource { .. } | Self::Configure { .. }
+        )
+    }
+}
+
 /// Refuses a change of these groups that would let a lost node continue a resource's work.
 pub(super) fn check_change<'a>(
     verb: &Verb,
@@ -15,10 +26,6 @@ pub(super) fn check_change<'a>(
     before: &Views,
     after: &Views,
 ) -> Result<(), Refusal> {
-    let creates_resources = matches!(
-        verb,
-        Verb::CreateGroup { .. } | Verb::AddResource { .. } | Verb::Configure { .. }
-    );
     let groups = groups.into_iter();
     for group in groups.filter_map(|name| after.configured_group(name)) {
         let resources = group.resources.values();
@@ -29,7 +36,7 @@ pub(super) fn check_change<'a>(
             });
             match old {
                 Some(old) if check_method(old, resource).is_ok() => check_method(group, resource)?,
-                None if creates_resources => {
+                None if verb.creates_resources() => {
                     check_method(group, resource)?;
                     check_assignment(group, resource)?;
                 }

@@ -289,6 +289,7 @@ impl Change {
         }
         effects.extend(validator.validate_copy_records(&effects, after.views())?);
         effects.extend(validator.mark_new_guests(&effects));
+        effects.extend(validator.mark_new_agents(&self.verb, &effects));
         effects.extend(validator.unmark_narrowed(&self.verb, &effects));
         effects.extend(validator.mark_new_disk_users(&self.verb, &scope.groups, after.views()));
         effects.extend(validator.mark_nodes_that_need_tests(&self.verb, after.views()));

@@ -235,6 +235,13 @@ impl Findings<'_> {
                 self.report(code::USAGE, text);
             }
         }
+        if resource.own_stray_rule().is_some() {
+            allowed = allowed.and(views.cluster.require_level(Level::SEVEN, "strays"));
+            if !TypeFacts::of(kind).is_third_party() {
+                let text = format!("{group}.{name} has no agent: remove its setting strays");
+                self.report(code::USAGE, text);
+            }
+        }
         if !resource.secrets().is_empty() {
             allowed = allowed.and(views.cluster.require_level(Level::THREE, "a secret"));
         }

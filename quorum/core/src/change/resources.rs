@@ -2,10 +2,11 @@
 
 use super::moves::group_key;
 use super::validator::{Validated, Validator, apply_settings, check_new_name, refuse};
-use super::{NewResource, Setting, code};
+use super::{NewResource, Setting, Verb, code};
 use crate::database::{Database, Effect, Key, Value};
 use crate::health_check::CHECK_OPTIONS;
 use crate::kinds::{LAUNCH_PARAMETERS, TypeFacts};
+use crate::level::Level;
 use crate::views::{
     Edit, FieldWriter, Group, check_name, fields_of, form_of, is_resource_setting, key,
 };
@@ -180,6 +181,24 @@ impl Validator<'_> {
             edit.set(flag, false);
         }
         Ok(self.with_failures_reset(changed, edit))
+    }
+
+    /// Returns additional effects that record when `effects` have added each resource with an
+    /// agent. Its first start then waits until the other nodes have asked that agent.
+    pub(super) fn mark_new_agents(&self, verb: &Verb, effects: &[Effect]) -> Vec<Effect> {
+        let mut edit = self.edit();
+        let marks = verb.creates_resources() && self.views().cluster.has_level(Level::SEVEN);
+        for effect in effects.iter().filter(|_| marks) {
+            if let Effect::Set(set, kind) = effect
+                && (kind.text()).is_some_and(|kind| TypeFacts::of(kind).is_third_party())
+                && let ["groups", group, "resources", name, "kind"] =
+                    set.names().collect::<Vec<_>>()[..]
+            {
+                let added = key(&["groups", group, "resources", name, "added"]);
+                edit.set(added, self.position.to_string());
+            }
+        }
+        edit.into_effects()
     }
 
     /// Discards the resource's failures from before this change's log position. Each repeat of the

@@ -119,6 +119,7 @@ impl Node {
             .start_times
             .on_views_changed(&self.views.views, &views);
         self.runner.recovered_from = views.cluster.recovered_from;
+        self.block_next_resources(now, &views);
         let starts_from = self.first_startable_position(position);
         let present = own.filter(|own| self.runner.matches_node_and_start(&own.name, starts_from));
         if let Some(own) = present {

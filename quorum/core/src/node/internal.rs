@@ -9,7 +9,7 @@ pub use super::profile::{
     ProfileChanges, Progress as ProfileProgress, Stage as ProfileStage,
     expiry_wait as profile_expiry_wait,
 };
-pub use super::report::{Endpoint, Findings, NOT_SERVED, NodeReport};
+pub use super::report::{AgentReplies, Endpoint, Findings, NOT_SERVED, NodeReport};
 pub use super::reporting::Reporting;
 pub use super::requests::{Delivery, QUEUE_TIME_MAX};
 pub use super::state_exchange::reported_nodes;

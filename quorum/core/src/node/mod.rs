@@ -61,6 +61,7 @@ pub(crate) mod state_delta;
 mod state_exchange;
 mod steps;
 pub(crate) mod storage;
+mod strays;
 mod trust;
 mod unstable;
 pub(crate) mod yielding;
@@ -145,6 +146,7 @@ pub struct Node {
     /// This machine's capacity for groups.
     size: Size,
     findings: report::Findings,
+    new_resources: strays::NewResources,
     /// This node's findings about guests, by group and kind.
     notices: SharedMap<(String, Notice), String>,
     /// This node's network connectivity, or `None` before the first check.
@@ -289,6 +291,7 @@ impl Node {
             by_signals,
             size: Size::default(),
             findings: report::Findings::default(),
+            new_resources: strays::NewResources::default(),
             notices: SharedMap::default(),
             reach: None,
             yielding: YieldState::default(),
@@ -662,6 +665,7 @@ impl Node {
             self.update_trust(now);
             self.check_start_order(now);
             self.update_blocked_guests(now);
+            self.update_blocked_resources(now);
             self.pass_lease(now);
             set_holds_quorum_disk(&mut self.runner, now.at, self.term.is_some());
             self.update_situations(now);

@@ -196,6 +196,8 @@ fn add_node_facts(node: &mut NodeFacts, report: &NodeReport) {
         .clone_from(&report.findings.failed_rehearsals);
     node.slow_changes.clone_from(&report.findings.slow_changes);
     node.move_losses.clone_from(&report.findings.move_losses);
+    let agents = report.findings.agents.iter();
+    node.strays = agents.flat_map(|one| &one.running).cloned().collect();
     node.size = report.size.unwrap_or_default();
     node.predates_guests = report.size.is_none();
 }

@@ -74,6 +74,20 @@ pub struct Findings {
     /// What a move would lose, for each group whose primary is on the node.
     #[cbor(n(6), default)]
     pub move_losses: BTreeMap<String, MoveLosses>,
+    /// What agents say about resources whose groups are elsewhere, if the node asks them.
+    #[n(7)]
+    pub agents: Option<AgentReplies>,
+}
+
+/// What a node has learned from the agents of resources that it does not run.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Encode, Decode)]
+pub struct AgentReplies {
+    /// The agent of each resource that was added up to this position has been asked.
+    #[n(0)]
+    pub asked_up_to: Position,
+    /// The resources that have just been reported as running, as pairs of group and resource.
+    #[n(1)]
+    pub running: BTreeSet<(String, String)>,
 }
 
 /// A node's state in one network.

@@ -223,6 +223,9 @@ impl<'a> Board<'a> {
         if let Some(why) = self.requirement_obstacle(group, name) {
             return Some(why);
         }
+        if let Some(why) = self.stray_obstacle(group, name) {
+            return Some(why);
+        }
         let handed_over = group.adoption_node();
         if let Some(on) =
             handed_over.filter(|on| *on != name && !self.seen.is_certainly_stopped(on))

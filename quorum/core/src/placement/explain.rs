@@ -41,6 +41,14 @@ pub enum Wait {
     Displaced(String),
     /// The group's guest was migrated by hand from the named node, and no node reports it.
     MissingGuest(String),
+    /// A resource of the group runs on another node, where the cluster has not started it.
+    #[non_exhaustive]
+    Stray {
+        /// The resource.
+        resource: String,
+        /// The other node.
+        node: String,
+    },
     /// The group's node is silent, and may still return and continue the group.
     #[non_exhaustive]
     Return {
@@ -185,6 +193,7 @@ impl Board<'_> {
                 let has_begun = seen.is_some_and(|seen| seen.pending == Some(present.at));
                 let wait = self.waits_for_group(group).filter(|_| !has_begun);
                 let wait = self.waits_for_foreign_guest(group).or(wait);
+                let wait = wait.or_else(|| self.waits_for_stray(group, &node));
                 wait.map_or(State::Starting(node), State::Waiting)
             };
         }
@@ -250,6 +259,9 @@ impl fmt::Display for Wait {
                 f,
                 "a node to report the guest that was migrated by hand from {node}"
             ),
+            Self::Stray { resource, node } => {
+                write!(f, "{resource} to stop on {node}, where it already runs")
+            }
             Self::ForeignGuest(node) => {
                 write!(f, "the manually started guest on {node} to stop")
             }

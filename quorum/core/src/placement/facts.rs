@@ -60,6 +60,8 @@ pub struct NodeFacts {
     pub slow_changes: BTreeSet<String>,
     /// What a move would lose, for each group whose primary is on the node.
     pub move_losses: BTreeMap<String, MoveLosses>,
+    /// The resources that run on the node without their group, as pairs of group and resource.
+    pub strays: BTreeSet<(String, String)>,
 }
 
 /// What is wrong with a node. The planner takes shortcuts for nodes that have the default value.

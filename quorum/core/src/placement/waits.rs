@@ -1,7 +1,7 @@
 //! Conditions that delay a group's start even though a node could run it.
 
 use super::board::Board;
-use super::{Clock, Facts, Guard, Guards, Wait};
+use super::{Clock, Facts, Guard, Guards, Obstacle, Wait};
 use crate::database::Database;
 use crate::foreign_guests::missing_from;
 use crate::guest::Notice;
@@ -56,6 +56,33 @@ impl Board<'_> {
         let adopter = adopted.map(|one| one.name(self.views));
         let node = nodes.find(|node| adopter != Some(*node) || !self.seen.is_member(node))?;
         Some(Wait::ForeignGuest(node.to_owned()))
+    }
+
+    /// Returns a stray that keeps a resource of the group from starting on `node`.
+    pub(super) fn waits_for_stray(&self, group: &Group, node: &str) -> Option<Wait> {
+        let nodes = self.seen.nodes.iter();
+        let mut others = nodes.filter(|(name, facts)| facts.member && *name != node);
+        others.find_map(|(name, facts)| {
+            let (_, resource) = facts.strays.iter().find(|(of, resource)| {
+                *of == group.name && group.is_blocked_by_stray(self.views, resource)
+            })?;
+            Some(Wait::Stray {
+                resource: resource.clone(),
+                node: name.clone(),
+            })
+        })
+    }
+
+    /// Keeps a group from being stopped for a move to a node on which a stray would block it.
+    pub(super) fn stray_obstacle(&self, group: &Group, node: &str) -> Option<Obstacle> {
+        let is_move = |from: &&str| *from != node && self.seen.is_member(from);
+        group.node().filter(is_move)?;
+        group
+            .resources
+            .values()
+            .find(|one| one.added().is_some() || one.own_stray_rule().is_some())?;
+        let wait = self.waits_for_stray(group, node)?;
+        Some(Obstacle::Unable(format!("it would wait for {wait}")))
     }
 
     /// Returns the group's preferred node if that node may still be booting in a cold start.

@@ -134,6 +134,8 @@ pub struct Runner {
     /// The groups whose guests must not start, because they may be running outside the cluster's
     /// control.
     barred: BTreeSet<String>,
+    /// The resources that may run on another node, as pairs of group and resource.
+    blocked: BTreeSet<(String, String)>,
     /// The assignments that this node has stopped because it gives up the disk that they use.
     withheld: BTreeMap<String, withheld::Withheld>,
     runs_until: Instant,
@@ -179,6 +181,7 @@ impl Runner {
             recovered_from: None,
             held_back: BTreeSet::new(),
             barred: BTreeSet::new(),
+            blocked: BTreeSet::new(),
             withheld: BTreeMap::new(),
             runs_until: Instant::ZERO,
             acts_until: Instant::ZERO,
@@ -370,6 +373,23 @@ impl Runner {
     pub(crate) fn set_blocked_guests(&mut self, now: Instant, groups: BTreeSet<String>) {
         let mut freed = std::mem::replace(&mut self.barred, groups);
         freed.retain(|group| !self.barred.contains(group));
+        if !freed.is_empty() {
+            self.reconcile_groups(now, &freed);
+        }
+    }
+
+    /// Like [`Self::set_blocked_resources`], but frees none.
+    pub(crate) fn add_blocked_resources(&mut self, more: BTreeSet<(String, String)>) {
+        self.blocked.extend(more);
+    }
+
+    /// Sets the resources that may not start for the first time under their assignment.
+    pub(crate) fn set_blocked_resources(&mut self, now: Instant, new: BTreeSet<(String, String)>) {
+        let old = std::mem::replace(&mut self.blocked, new);
+        let freed = old
+            .difference(&self.blocked)
+            .map(|(group, _)| group.clone());
+        let freed = BTreeSet::from_iter(freed);
         if !freed.is_empty() {
             self.reconcile_groups(now, &freed);
         }
@@ -634,7 +654,7 @@ impl Runner {
             run.set_resources(&named.resources);
         }
         let may_start = may_act && run.failed.is_none();
-        let orders = run.next_orders(now, may_start, bars);
+        let orders = run.next_orders(now, may_start, bars, &self.blocked);
         self.outbox
             .extend(self.steps.submit(now, orders, named.released));
         if run.is_stopping() && run.is_down() && !run.blocks_failover() {
@@ -677,7 +697,7 @@ impl Runner {
         }
         let mut run = GroupRun::new(group, named.assignment);
         run.set_resources(&named.resources);
-        let orders = run.next_orders(now, true, self.bars(group));
+        let orders = run.next_orders(now, true, self.bars(group), &self.blocked);
         self.outbox.extend(self.steps.submit(now, orders, false));
         self.runs.insert(group.to_owned(), run);
     }

@@ -1,5 +1,6 @@
 //! The database schema: the valid values of each key, and who may set it.
 
+use super::StrayRule;
 use super::absence::PROMISE_MAX_S;
 use super::alert::check_event_filter_entry;
 use super::check_name;
@@ -393,6 +394,7 @@ pub(super) const RESOURCE_FIELDS: &[Field] = &[
     setting_field("start_s", Form::Number(1, SECONDS_PER_DAY)),
     setting_field("stop_s", Form::Number(1, SECONDS_PER_DAY)),
     setting_field("reload_signal", Form::Word(&["HUP", "USR1", "USR2"])),
+    setting_field(StrayRule::SETTING, Form::Word(StrayRule::WORDS)),
     setting_field(super::secrets::SETTING, Form::Texts),
     setting_field("check", Form::Check),
     setting_field("check_status", Form::Statuses),
@@ -402,6 +404,7 @@ pub(super) const RESOURCE_FIELDS: &[Field] = &[
     setting_field("check_failures", Form::Number(1, 1000)),
     command_set_field("wanted", Form::Flag),
     command_set_field("follows", Form::Texts),
+    cluster_set_field("added", Form::Position),
     cluster_set_field("cleared", Form::Position),
     cluster_set_field("files", Form::Bytes(FILES_BYTES_MAX)),
     cluster_set_field("unstored", Form::Text(TEXT_BYTES_MAX)),
@@ -445,6 +448,7 @@ pub fn is_resource_setting(kind: &str, name: &str) -> bool {
     let mut fields = RESOURCE_FIELDS.iter();
     fields.any(|field| field.name == name && field.by == FieldWriter::People)
         && !(is_check_setting(name) && TypeFacts::of(kind).is_third_party())
+        && (name != StrayRule::SETTING || TypeFacts::of(kind).is_third_party())
         && (name != "reload_signal" || TypeFacts::of(kind).is_command())
 }
 

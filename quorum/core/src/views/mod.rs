@@ -49,6 +49,7 @@ mod recovery;
 mod resource;
 pub(crate) mod roll;
 pub(crate) mod secrets;
+mod strays;
 mod subsets;
 pub(crate) mod unfenced_storage;
 pub(crate) mod watchdog;
@@ -87,6 +88,7 @@ pub use read::objects_read;
 pub(crate) use recovery::{Measurement, Patience, TOLERANCE_MAX_S};
 pub(crate) use resource::without_stray_suffix;
 pub use resource::{OnFailure, Resource};
+pub use strays::StrayRule;
 #[doc(hidden)]
 pub use subsets::Subset;
 pub(crate) use write::{Edit, one_line};

@@ -3,7 +3,7 @@
 use super::fields::{RESOURCE_FIELDS, TEXT_BYTES_MAX};
 use super::health_check::{CHECK_OPTIONS, HealthCheck};
 use super::read::{Broken, Reader};
-use super::{RESOURCES_MAX, ReadResult};
+use super::{RESOURCES_MAX, ReadResult, StrayRule};
 use crate::database::Database;
 use crate::fencing_method::FencingMethod;
 use crate::ids::Position;
@@ -86,6 +86,8 @@ struct RareFields {
     boot: Option<String>,
     running: Option<String>,
     unstored: Option<String>,
+    strays: Option<StrayRule>,
+    added: Option<Position>,
 }
 
 impl RareFields {
@@ -97,6 +99,8 @@ impl RareFields {
             boot: read.text("boot")?,
             running: read.text("running")?,
             unstored: read.text("unstored")?,
+            strays: (read.text(StrayRule::SETTING)?.as_deref()).and_then(StrayRule::named),
+            added: read.position("added")?,
         };
         Ok((fields != Self::default()).then(|| Box::new(fields)))
     }
@@ -159,6 +163,17 @@ impl Resource {
     pub(crate) fn unstored(&self) -> Option<&str> {
         let why = self.rare.as_ref()?.unstored.as_deref();
         why.filter(|_| !self.follows.is_empty())
+    }
+
+    /// Returns the setting `strays`, if the operator has set it.
+    pub(crate) fn own_stray_rule(&self) -> Option<StrayRule> {
+        self.rare.as_ref()?.strays
+    }
+
+    /// For an agent or a program: returns the change that added it, if that was at level 7 or later.
+    #[must_use]
+    pub fn added(&self) -> Option<Position> {
+        self.rare.as_ref()?.added
     }
 
     /// Returns the first option of a health check that is set, with or without a check.

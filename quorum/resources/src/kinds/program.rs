@@ -86,6 +86,19 @@ pub fn check(place: Place) -> Outcome {
     program.description()?.check(&given)
 }
 
+/// Returns whether the program's `check` finds the resource online on a node without its group.
+/// A failed check does not, because the program lacks the group's disks and secrets there.
+pub(super) fn is_online(place: Place) -> Result<bool, Trouble> {
+    let mut program = Program::new(place)?;
+    if !program.is_installed() {
+        return Ok(false);
+    }
+    // Load the description, which has the action's timeout.
+    program.description()?;
+    let result = program.call("check", false, &mut |_progress| {})?;
+    Ok(result.status == status::EXIT_SUCCESS)
+}
+
 struct Program {
     command: Vec<String>,
     place: Place,

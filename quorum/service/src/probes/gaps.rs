@@ -135,6 +135,7 @@ impl Part for ReachabilityGaps {
             references: self.findings.references.clone(),
             gaps: found,
             is_https_down,
+            agents: Some(sources.strays.agent_replies().clone()),
             ..Findings::default()
         };
         self.standby.poll(cx, sources.disks, wait, &mut findings);

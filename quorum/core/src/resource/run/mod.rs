@@ -95,6 +95,8 @@ struct Resource {
     lacked: bool,
     /// The resource's latest human-readable status message.
     status_text: Option<String>,
+    /// Whether the resource has been started under this assignment.
+    has_started: bool,
     /// When the latest start began, not counting the time in which it could make no progress.
     starting_since: Instant,
     /// Whether the resource has sent a status message during that start.
@@ -118,6 +120,7 @@ impl Resource {
             failed_at: Instant::ZERO,
             lacked: false,
             status_text: None,
+            has_started: false,
             starting_since: Instant::ZERO,
             has_reported_progress: false,
             restarts: Restarts::default(),
@@ -236,7 +239,7 @@ impl GroupRun {
     pub(super) fn adopt(&mut self, resource: &str, spec: &Spec, state: State) {
         self.is_adopted = true;
         let mut part = Resource::new(spec, state);
-        part.is_known = false;
+        (part.is_known, part.has_started) = (false, true);
         if part.state == State::Online {
             part.restarts = Restarts::already_running();
         }
@@ -434,8 +437,15 @@ impl GroupRun {
         part.spec.needs.iter().all(is_online)
     }
 
-    /// Returns the commands that can be sent to the monitors now.
-    pub(super) fn next_orders(&mut self, now: Instant, may_start: bool, bars: Bars) -> Vec<Order> {
+    /// Returns the commands that can be sent to the monitors now. A resource in `blocked` only
+    /// restarts.
+    pub(super) fn next_orders(
+        &mut self,
+        now: Instant,
+        may_start: bool,
+        bars: Bars,
+        blocked: &BTreeSet<(String, String)>,
+    ) -> Vec<Order> {
         let stops = |part: &Resource| {
             part.state == State::Stopping
                 || part.is_running() && (self.stopping || part.restarting || !part.listed)
@@ -454,6 +464,8 @@ impl GroupRun {
                 State::Waiting
                     if may_start
                         && !bars.cover(&part.spec)
+                        && (part.has_started
+                            || !blocked.contains(&(self.group.clone(), name.clone())))
                         && part.restarts.restart_at().is_none()
                         && self.dependencies_are_online(part) =>
                 {
@@ -485,6 +497,7 @@ impl GroupRun {
         match part.state {
             State::Starting => {
                 (part.starting_since, part.has_reported_progress) = (now, false);
+                part.has_started = true;
                 part.restarts.record_start(now);
                 Some(Order::Start(unit, Box::new(part.spec.clone())))
             }

@@ -393,6 +393,14 @@ impl ActionResult {
     pub(super) const DEGRADED: i32 = 190;
     pub(super) const DEGRADED_PROMOTED: i32 = 191;
 
+    /// Returns whether `monitor` has found the resource running, in any role.
+    pub(super) const fn is_running(&self) -> bool {
+        matches!(
+            self.status,
+            Self::DONE | Self::DEGRADED | Self::PROMOTED | Self::DEGRADED_PROMOTED
+        )
+    }
+
     /// Returns whether the failure is permanent on this node.
     pub(super) const fn is_permanent_failure(&self) -> bool {
         matches!(self.status, 2..=6)

@@ -1,4 +1,4 @@
-//! Finds and stops an agent's external work on a node that does not have its group.
+//! Finds an agent's work on a node that does not have its group, and stops external work there.
 //!
 //! A container can return after a reboot, so a start leaves a durable [`Receipt`], which the stop
 //! removes. Only work with a receipt is provably the cluster's.
@@ -8,7 +8,7 @@ use super::agent::{ActionResult, Agent, DEFAULT_TIMEOUT};
 use crate::kinds::note::lock_path;
 use crate::kinds::standby::files;
 use crate::kinds::subprocess::{Activity, Subprocess, TimeoutAction, last_line};
-use crate::kinds::{Outcome, Place, Trouble};
+use crate::kinds::{Outcome, Place, Trouble, program};
 use quorum_arbiter::host::{host_files, state_dir};
 use quorum_core::kinds::TypeFacts;
 use quorum_core::resource::internal::{ProbeAction, Sighting};
@@ -128,13 +128,21 @@ pub fn probe_agent(
     action: ProbeAction,
     may_run_here: bool,
 ) -> Result<Sighting, Trouble> {
-    let Some(receipt) = Receipt::of(place).filter(|one| may_run_here || one.exists()) else {
+    let receipt = Receipt::of(place);
+    if !may_run_here && !receipt.as_ref().is_some_and(Receipt::exists) {
         return Ok(Sighting::Absent);
-    };
+    }
+    if !TypeFacts::of(&place.kind).is_agent() {
+        return program::is_online(place.clone()).map(sighting_without_receipt);
+    }
     let mut agent = Agent::new(Path::new(ROOT), without_shutdown(place))?;
     if agent.check_installed().is_err() {
         return Ok(Sighting::Absent);
     }
+    let Some(receipt) = receipt else {
+        // An error is normal here, because the agent lacks the group's disks and secrets.
+        return Ok(sighting_without_receipt(agent.probe()?.is_running()));
+    };
     if action == ProbeAction::Stop && receipt.exists() {
         let _lock = receipt.exclude_workers()?;
         agent
@@ -175,6 +183,14 @@ pub fn probe_agent(
     } else {
         Sighting::Absent
     })
+}
+
+const fn sighting_without_receipt(is_running: bool) -> Sighting {
+    if is_running {
+        Sighting::Unproven
+    } else {
+        Sighting::Absent
+    }
 }
 
 /// Makes the agent kill its work, because a clean shutdown writes to data that another node has.

@@ -3,9 +3,10 @@
 use crate::base::Context;
 use crate::groups::adoption::units_of;
 use quorum_core::SharedMap;
-use quorum_core::kinds::TypeFacts;
+use quorum_core::ids::Position;
+use quorum_core::level::Level;
 use quorum_core::resource::internal::ProbeTarget;
-use quorum_core::views::{Group, configured_name};
+use quorum_core::views::{Cluster, Group, StrayRule, configured_name};
 use quorum_resources::kinds::Place;
 use quorum_resources::kinds::internal::external_work;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +29,10 @@ pub(super) struct User {
     /// Whether the group has failed. That calls for a new probe, on which its retry waits.
     has_failed: bool,
     interval: Duration,
+    /// The change that added the resource, if its first start waits for a probe.
+    pub(super) added: Option<Position>,
+    /// Whether a stray keeps the resource from starting.
+    pub(super) is_blocking: bool,
 }
 
 impl User {
@@ -42,9 +47,10 @@ impl User {
 
 #[derive(Default)]
 pub(super) struct Inventory {
-    /// The groups and this node's name at the last update.
+    /// The groups, this node's name and the level's rule at the last update.
     groups: SharedMap<String, Group>,
     node: String,
+    asks_all_agents: bool,
     /// The users of each piece of work, by the name of the work and then of the group.
     works: BTreeMap<String, BTreeMap<String, User>>,
     /// The work of the failed groups, as pairs of group and work.
@@ -56,16 +62,19 @@ impl Inventory {
     pub(super) fn update(&mut self, cx: &Context, has_systemd: bool) -> BTreeSet<String> {
         let mut affected = BTreeSet::new();
         let node = cx.node.name_of(cx.me).unwrap_or(&cx.seat.own_name);
-        if self.node != node {
+        let cluster = &cx.node.views().cluster;
+        let asks_all_agents = cluster.has_level(Level::SEVEN);
+        if self.node != node || self.asks_all_agents != asks_all_agents {
             affected.extend(std::mem::take(self).works.into_keys());
             node.clone_into(&mut self.node);
+            self.asks_all_agents = asks_all_agents;
         }
         let groups = &cx.node.views().groups;
         let before = std::mem::replace(&mut self.groups, groups.clone());
         for name in groups.changed_since(&before) {
             let [old, new] = [&before, groups].map(|all| {
                 all.get(name)
-                    .map(|group| users_in(group, &cx.seat.name, node, has_systemd))
+                    .map(|group| users_in(group, (cluster, &cx.seat.name), node, has_systemd))
                     .unwrap_or_default()
             });
             if old == new {
@@ -119,28 +128,35 @@ impl Inventory {
 }
 
 /// Returns the resources of a group that are probed, each with the name of its work.
-fn users_in(group: &Group, cluster: &str, node: &str, has_systemd: bool) -> Vec<(String, User)> {
+fn users_in(
+    group: &Group,
+    (cluster, cluster_name): (&Cluster, &str),
+    node: &str,
+    has_systemd: bool,
+) -> Vec<(String, User)> {
     let users = group.resources.values().filter_map(|one| {
         let service = units_of(one)
             .filter(|_| has_systemd)
             .map(|(service, _)| service);
-        // A standby is meant to run on the other nodes.
-        let is_external = TypeFacts::of(&one.kind).works_outside_group()
-            && !quorum_resources::kinds::standby::is_replicated(&one.kind, &one.parameters);
-        if service.is_none() && !is_external {
+        let rule = StrayRule::of(cluster, group, one);
+        if service.is_none() && rule == StrayRule::Ignore {
             return None;
         }
-        let mut place = Place::of_resource(cluster, node, &group.name, &one.name, &one.kind);
+        let mut place = Place::of_resource(cluster_name, node, &group.name, &one.name, &one.kind);
         place.parameters.clone_from(&one.parameters);
-        let work = service.or_else(|| external_work(&place))?;
+        let is_unit = service.is_some();
+        let work = service.or_else(|| external_work(&place));
+        let work = work.unwrap_or_else(|| format!("{} {}.{}", one.kind, group.name, one.name));
         let user = User {
             place,
-            is_unit: !is_external,
+            is_unit,
             may_run_here: group.only.is_empty() || group.only.iter().any(|name| name == node),
             is_assigned: group.node() == Some(node),
             is_held: group.held,
             has_failed: group.failed.is_some(),
             interval: one.is_alive_interval,
+            added: one.added(),
+            is_blocking: rule == StrayRule::Block,
         };
         Some((work, user))
     });

@@ -3,6 +3,7 @@
 
 mod delegation;
 mod inventory;
+mod replies;
 
 use super::adoption::Adoption;
 use crate::base::Context;
@@ -17,9 +18,11 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::internal::Probe;
 use quorum_core::internal::Timed;
+use quorum_core::node::internal::AgentReplies;
 use quorum_core::placement::Gap;
 use quorum_core::resource::internal::{ProbeAction, Prober, Sighting, may_be_running};
 use quorum_resources::kinds::internal::{probe_agent, probe_service};
+use replies::Replies;
 use std::collections::BTreeMap;
 use std::thread::Builder;
 use std::time::Duration;
@@ -34,6 +37,7 @@ pub(crate) struct Strays {
     prober: Prober,
     inventory: Inventory,
     delegations: Delegations,
+    replies: Replies,
     /// The running probes by their work, each with its evidence if the result still matters.
     running: BTreeMap<String, Option<Evidence>>,
     results: Results<Ended>,
@@ -49,11 +53,16 @@ impl Strays {
             prober: Prober::new(at),
             inventory: Inventory::default(),
             delegations: Delegations::default(),
+            replies: Replies::default(),
             running: BTreeMap::new(),
             results: Results::default(),
             leased_at: None,
             gaps: Vec::new(),
         }
+    }
+
+    pub(crate) const fn agent_replies(&self) -> &AgentReplies {
+        &self.replies.report
     }
 
     fn find_gaps(&self) -> impl Iterator<Item = (Gap, String)> {
@@ -112,6 +121,7 @@ impl Part for Strays {
         changed.extend(adoption.into_iter().flat_map(|one| one.take_adopted(wait)));
         for work in changed {
             self.prober.set(at, &work, self.inventory.target(&work));
+            self.replies.follow(&work, &self.inventory);
         }
         for (work, action, sighting) in self.results.take(wait) {
             if action == ProbeAction::Stop
@@ -152,7 +162,8 @@ impl Part for Strays {
             .set(Reporter::Strays, faults.map(NodeFault::Stray));
         self.delegations.poll(cx, wait);
         let gaps = Vec::from_iter(self.find_gaps());
-        cx.changed |= Topics::GAPS.only_if(gaps != self.gaps);
+        let has_news = self.replies.update(&self.prober, &self.inventory);
+        cx.changed |= Topics::GAPS.only_if(has_news || gaps != self.gaps);
         self.gaps = gaps;
         wait.until(self.prober.timers());
         wait.on(Topics::DATABASE | Topics::STANDING | Topics::REPORTS);

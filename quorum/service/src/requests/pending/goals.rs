@@ -61,6 +61,7 @@ pub(super) fn unmet_condition(cx: &Context, goal: &Goal) -> Option<String> {
                             | Wait::Copy(_)
                             | Wait::ForeignGuest(_)
                             | Wait::MissingGuest(_)
+                            | Wait::Stray { .. }
                             | Wait::Requirement(_)
                             | Wait::Displaced(_)
                     )
@@ -252,6 +253,8 @@ pub(super) fn missed_goal_error(
             format!("bring that copy back online, or accept data loss: qctl group start {group} --from NODE")
         } else if let State::Waiting(Wait::ForeignGuest(node)) = state {
             format!("shut down that guest with virsh on {node}, or keep it: qctl group adopt {group}")
+        } else if let State::Waiting(Wait::Stray { resource, node, .. }) = state {
+            format!("stop it on {node}, or if its agent sees other nodes: qctl resource set {group}.{resource} strays=ignore")
         } else if let State::Waiting(Wait::MissingGuest(node)) = state {
             format!("if that guest runs nowhere: qctl group release {group} --node {node} --yes")
         } else if let State::Waiting(Wait::Requirement(needed)) = state {
