@@ -19,6 +19,7 @@
 mod absence;
 mod assignments;
 mod backlog;
+mod blocked;
 mod boot;
 mod catch_up;
 mod consent;
@@ -61,7 +62,6 @@ pub(crate) mod state_delta;
 mod state_exchange;
 mod steps;
 pub(crate) mod storage;
-mod strays;
 mod trust;
 mod unstable;
 pub(crate) mod yielding;
@@ -146,7 +146,7 @@ pub struct Node {
     /// This machine's capacity for groups.
     size: Size,
     findings: report::Findings,
-    new_resources: strays::NewResources,
+    blocks: blocked::Blocks,
     /// This node's findings about guests, by group and kind.
     notices: SharedMap<(String, Notice), String>,
     /// This node's network connectivity, or `None` before the first check.
@@ -291,7 +291,7 @@ impl Node {
             by_signals,
             size: Size::default(),
             findings: report::Findings::default(),
-            new_resources: strays::NewResources::default(),
+            blocks: blocked::Blocks::default(),
             notices: SharedMap::default(),
             reach: None,
             yielding: YieldState::default(),

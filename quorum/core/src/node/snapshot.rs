@@ -44,7 +44,7 @@ impl Node {
             outputs: VecDeque::new(),
             fingerprint: self.fingerprint.clone(),
             findings: self.findings.clone(),
-            new_resources: super::strays::NewResources::default(),
+            blocks: super::blocked::Blocks::default(),
             notices: self.notices.clone(),
             membership: self.membership.clone(),
             views: self.views.clone(),

@@ -219,6 +219,13 @@ impl Board<'_> {
         if let Some(state) = self.absent_state(group) {
             return state;
         }
+        if let Some(why) = group
+            .failed
+            .as_ref()
+            .filter(|_| self.views.stays_failed(group))
+        {
+            return State::Failed(why.clone());
+        }
         let next = || self.best_candidate(group).map(|node| node.name.clone());
         match self
             .waits_for_copy(group)

@@ -115,7 +115,10 @@ impl<'a> Board<'a> {
             draft.clear_history(group);
             return draft.build_order(format!("{} has stopped and was deleted", group.name));
         }
-        if !self.should_run(group) || self.start_blocker(group).is_some() {
+        if !self.should_run(group)
+            || self.views.stays_failed(group)
+            || self.start_blocker(group).is_some()
+        {
             return None;
         }
         let to = self.best_candidate(group)?.name.clone();
@@ -130,7 +133,10 @@ impl<'a> Board<'a> {
         if !self.has_given_up_node(group, present) {
             return None;
         }
-        if !self.should_run(group) || self.migration_blocks_roll(group) {
+        if !self.should_run(group)
+            || self.views.stays_failed(group)
+            || self.migration_blocks_roll(group)
+        {
             return self.unassign(group, present);
         }
         if self.start_blocker(group).is_some() {
@@ -182,7 +188,8 @@ impl<'a> Board<'a> {
         let disk_moves =
             group.is_on_quorum_disk() && self.hand_over_target().is_some() && stays.is_none();
         let is_barred = self.waits_for_foreign_guest(group).is_some();
-        if !self.should_run(group) || disk_moves || is_barred {
+        let stays_failed = self.views.stays_failed(group) && group.target.is_none();
+        if !self.should_run(group) || disk_moves || is_barred || stays_failed {
             return self.unassign(group, present);
         }
         if let Some(wait) = self.start_blocker(group) {
@@ -250,6 +257,13 @@ impl<'a> Board<'a> {
             if order.is_some() || group.migration_copy_node().is_some() {
                 return order;
             }
+        }
+        if self.views.stays_failed(group) && !self.is_online(group, present) {
+            // What still runs of it, such as a file system, stays in place for the repair.
+            let node = self.views.nodes.get(from)?;
+            let reason = format!("{from} is leaving the cluster: {name} is released");
+            return (node.leaving || node.evicted)
+                .then(|| self.release(group, "placement", reason))?;
         }
         if let Some(needed) = self.reason_to_leave(group, from) {
             return self.leave_without(group, present, needed);

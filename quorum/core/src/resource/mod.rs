@@ -134,7 +134,7 @@ pub struct Runner {
     /// The groups whose guests must not start, because they may be running outside the cluster's
     /// control.
     barred: BTreeSet<String>,
-    /// The resources that may run on another node, as pairs of group and resource.
+    /// The resources that may not start, as pairs of group and resource.
     blocked: BTreeSet<(String, String)>,
     /// The assignments that this node has stopped because it gives up the disk that they use.
     withheld: BTreeMap<String, withheld::Withheld>,

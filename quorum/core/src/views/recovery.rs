@@ -52,6 +52,12 @@ impl Views {
         let set = group.patience.retry.or(self.cluster.patience.retry);
         set.unwrap_or(true)
     }
+
+    /// Returns whether the group has failed everywhere, and only an operator may start it again.
+    pub(crate) fn stays_failed(&self, group: &Group) -> bool {
+        let has_failed = group.failed.is_some() && group.retries.is_some() && !group.mended;
+        has_failed && !self.allows_retry(group)
+    }
 }
 
 impl Group {

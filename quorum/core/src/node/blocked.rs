@@ -1,4 +1,5 @@
-//! Keeps a resource from starting here while its agent says on another node that it runs there.
+//! Keeps a resource from starting here while its agent says on another node that it runs there, or
+//! while its group has failed and must not be retried.
 //!
 //! Invariants:
 //! * only a member's current report blocks a start;
@@ -9,23 +10,34 @@
 use super::{Node, Now};
 use crate::Instant;
 use crate::ids::Position;
-use crate::views::Views;
+use crate::views::{Subset, Views};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long a new resource waits for the other nodes to ask its agent.
 const REPLY_WAIT: Duration = Duration::from_secs(20);
 
-/// The resources that were added within the last [`REPLY_WAIT`].
+/// What the database says about blocked resources.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct NewResources {
-    /// By group and resource: the change that added it, and the end of its wait.
+pub(super) struct Blocks {
+    /// The resources of the groups that stay failed. A restarted service has forgotten the failure.
+    failed: Vec<(String, String)>,
+    /// The resources that were added within the last [`REPLY_WAIT`], each with the change that
+    /// added it and the end of its wait.
     waiting: BTreeMap<(String, String), (Position, Instant)>,
 }
 
-impl NewResources {
-    /// Notes the resources that have been added between two versions of the database.
+impl Blocks {
+    /// Follows a change of the database.
     fn update(&mut self, now: Instant, (since, before): (Position, &Views), views: &Views) {
+        let failed = views.groups_in(Subset::WithFailures);
+        let failed = failed
+            .filter(|group| views.stays_failed(group))
+            .flat_map(|group| {
+                let names = group.resources.keys();
+                names.map(|name| (group.name.clone(), name.clone()))
+            });
+        self.failed = failed.collect();
         // A service that has just started has no earlier version.
         if before.nodes.is_empty() {
             return;
@@ -46,26 +58,26 @@ impl Node {
     /// Blocks the resources of the next `views` too. Must be called before the runner gets them.
     pub(super) fn block_next_resources(&mut self, now: Now, views: &Views) {
         let before = (self.views.position, &self.views.views);
-        self.new_resources.update(now.at, before, views);
+        self.blocks.update(now.at, before, views);
         let blocked = self.blocked_resources(views);
         self.runner.add_blocked_resources(blocked);
     }
 
     /// Updates the resources that may not start. Must be called before the runner gets a lease.
     pub(super) fn update_blocked_resources(&mut self, now: Now) {
-        let waiting = &mut self.new_resources.waiting;
+        let waiting = &mut self.blocks.waiting;
         waiting.retain(|_, (_, until)| now.at < *until);
         let blocked = self.blocked_resources(&self.views.views);
         self.runner.set_blocked_resources(now.at, blocked);
     }
 
     fn blocked_resources(&self, views: &Views) -> BTreeSet<(String, String)> {
-        let mut blocked = BTreeSet::new();
+        let mut blocked = BTreeSet::from_iter(self.blocks.failed.iter().cloned());
         for (node, state) in self.states.all.iter().filter(|(node, _)| **node != self.me) {
             let Some(agents) = &state.findings.agents else {
                 continue;
             };
-            let waiting = self.new_resources.waiting.iter();
+            let waiting = self.blocks.waiting.iter();
             let unasked = waiting.filter(|(_, (added, _))| agents.asked_up_to < *added);
             let mut open = unasked
                 .map(|(key, _)| key)
