@@ -45,12 +45,8 @@ impl<'a> Board<'a> {
     }
 
     /// Returns whether a drain stops the instance on `node` even if no other node can take it. The
-    /// last numbered instance keeps running, like an ordinary group.
+    /// last instance that works outlasts a pause, like an ordinary group.
     pub(super) fn drains_instance(&self, group: &Group, node: &Node) -> bool {
-        if group.bound_node().is_some() {
-            // It keeps running for as long as a group needs it there.
-            return self.views.is_drained(group) && self.stop_blocker(group).is_none();
-        }
         let serves = |other: &Group| {
             let present = other.assignment.as_ref().filter(|one| !one.released);
             present.is_some_and(|present| {
@@ -60,6 +56,13 @@ impl<'a> Board<'a> {
                     && self.is_online(other, present)
             })
         };
+        if group.bound_node().is_some() {
+            let is_last = || self.is_serving(group) && !self.other_instances(group).any(serves);
+            // It keeps running for as long as a group needs it there.
+            return self.views.is_drained(group)
+                && self.stop_blocker(group).is_none()
+                && (node.leaving || node.is_rolling() || !is_last());
+        }
         node.is_draining() && self.other_instances(group).any(serves)
     }
 
