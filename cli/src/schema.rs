@@ -87,6 +87,10 @@ const SCHEMAS: &[(&str, SchemaGenerator)] = &[
         document_schema::<network::NetworksDocument<'_>>,
     ),
     (
+        "cluster-node-start",
+        document_schema::<crate::node::start::Started>,
+    ),
+    (
         "cluster-nodes",
         document_schema::<
             Merged<

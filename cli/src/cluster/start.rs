@@ -11,12 +11,12 @@ use crate::client::change::{Change, Outcome};
 use crate::client::host::{Host, NO_CLUSTER_ADVICE, NO_CLUSTER_MESSAGE, QUERY_TIMEOUT};
 use crate::node::listen::{parse_address, require_own_address};
 use crate::node::local_seat;
-use crate::node::service::{STARTUP_TIMEOUT, ensure_service_running, is_running};
+use crate::node::service::is_running;
+use crate::node::start::rejoin;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::interrupt::Interrupts;
 use qctl_toolkit::metrics;
-use quorum::service::admin::AdminError;
 use quorum::service::comms::CommsError;
 use quorum::service::node::{Group, Seat, ServeError, Service};
 use quorum::service::requests::{Reseat, ReturnToCluster, StartCluster};
@@ -26,7 +26,7 @@ use quorum_net::listen::is_missing;
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Maximum number of groups named in a remark.
 const LISTED_GROUPS_MAX: usize = 5;
@@ -298,28 +298,4 @@ fn describe_groups_not_online(groups: &[Group]) -> Vec<String> {
             format!("{how}: {}{more}   (qctl status)", names.join(", "))
         })
         .collect()
-}
-
-/// Ensures that this host participates in its cluster. Returns true if the host had left the
-/// cluster or its service was not running.
-pub(crate) fn rejoin(host: &Host) -> Result<bool, Failure> {
-    let until = Instant::now() + STARTUP_TIMEOUT;
-    let mut had_left = false;
-    loop {
-        let asked = host
-            .client()
-            .ask(&ReturnToCluster::default(), QUERY_TIMEOUT);
-        match asked {
-            Ok(asked) if asked.had_left => had_left = true,
-            // The service is restarting, and the reply may be lost when the old incarnation stops.
-            Err(AdminError::Broken(_)) if Instant::now() < until => had_left = true,
-            Err(_) if had_left && Instant::now() < until => {}
-            // An older service does not know this request, so stop asking.
-            Ok(_) | Err(_) => break,
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    let runs = is_running(host);
-    ensure_service_running(host)?;
-    Ok(had_left || !runs)
 }

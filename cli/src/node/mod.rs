@@ -11,6 +11,7 @@ pub(crate) mod service;
 pub(crate) mod service_exit;
 pub(crate) mod show;
 pub(crate) mod shutdown;
+pub(crate) mod start;
 mod watchdog;
 
 use crate::client::change::{Change, Outcome};
@@ -77,6 +78,12 @@ Examples:
   qctl node resume b --failback
       also brings its groups back")]
     Resume(Resume),
+    /// Start this machine's cluster service, but no groups that `cluster stop` has stopped
+    #[command(after_help = "\
+Examples:
+  qctl node start
+      in a boot script, on a machine without systemd")]
+    Start(Host),
     /// Move a node's groups away and take it out of the cluster
     #[command(after_help = "\
 Examples:
@@ -211,6 +218,7 @@ impl Args {
                 let settings = node_settings(args.node, &args.settings)?;
                 set_name_or_addresses(context, &args.change, &settings)
             }
+            Verb::Start(host) => start::run(&host, context),
             Verb::Watchdog(args) => args.run(context),
             Verb::Pause(args) if args.displace => {
                 let node = node_or_local(args.node, &args.change.host)?;

@@ -39,6 +39,23 @@ fn machines_join_and_a_group_moves_between_them() {
 }
 
 #[test]
+fn boot_script_does_not_undo_a_cluster_stop() {
+    let world = World::cluster(&["a"]);
+    world.create_workload("a", "web").done();
+    world.run_line("a", "cluster stop").done();
+    world.kill_host("a");
+    assert_eq!(world.run_line("a", "node start").done()["changed"], true);
+    assert_eq!(world.run_line("a", "node start").done()["changed"], false);
+    // This needs an owner, and is refused only in a stopped cluster.
+    world.run_line("a", "group set web priority=1").done();
+    let refused = world.run_line("a", "group start web").document.to_string();
+    assert!(
+        refused.contains("the whole cluster is stopped"),
+        "{refused}"
+    );
+}
+
+#[test]
 fn held_group_is_not_restarted_and_shows_the_hold() {
     let world = World::cluster(&["a", "b"]);
     let run = |args: &[&str]| world.run("a", args);
