@@ -193,8 +193,8 @@ fn job_admitted_just_before_a_freeze_is_frozen() {
 }
 
 #[test]
-fn persistent_timer_repeats_no_run() {
-    assert_passes_on_host("timers::persistent_timer_repeats_no_run");
+fn persistent_timer_runs_only_what_the_cluster_has_missed() {
+    assert_passes_on_host("timers::persistent_timer_runs_only_what_the_cluster_has_missed");
 }
 
 #[test]

@@ -6,6 +6,7 @@ use super::on_host::{
 };
 use quorum::kinds::unit::{release, stop_stray_service};
 use quorum::kinds::{Kind, Place, open};
+use quorum_resources::kinds::internal::last_run_s;
 use quorum_resources::kinds::unit::TimerUnits;
 use std::fs::{self, File};
 use std::time::{Duration, SystemTime};
@@ -168,7 +169,7 @@ fn assert_late_job_is_frozen(silence: fn(&mut dyn Kind)) {
 
 #[test]
 #[ignore = "another test runs it on a host of its own"]
-fn persistent_timer_repeats_no_run() {
+fn persistent_timer_runs_only_what_the_cluster_has_missed() {
     const SCHEDULE: &str = "OnCalendar=*-06-15 03:17\nPersistent=yes";
     fs::create_dir_all("/var/lib/systemd/timers").unwrap();
     let stamp = File::create("/var/lib/systemd/timers/stamp-report.timer").unwrap();
@@ -179,12 +180,25 @@ fn persistent_timer_repeats_no_run() {
     assert!(is_frozen() && read_heartbeats().is_empty());
     timer.stop(&mut |_| {}).unwrap();
 
-    release("report").unwrap();
-    assert!(units().inspect().unwrap()[0].starts_with("Persistent= of report.timer"));
-    systemctl(&["start", "report.timer"]);
-    until("systemd alone repeats the run", || {
-        read_heartbeats().len() == 1
-    });
+    // The cluster's record counts, whatever this node's stamp says.
+    let now_s = last_run_s("report.timer").unwrap();
+    let start_with_record = |at_s| {
+        let stamp = File::create("/var/lib/systemd/timers/stamp-report.timer").unwrap();
+        stamp
+            .set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(1))
+            .unwrap();
+        let mut place = place();
+        place.last_run_s = Some(at_s);
+        let mut timer = open(place).unwrap();
+        start(&mut *timer);
+        timer
+    };
+    let mut timer = start_with_record(now_s);
+    assert!(is_frozen() && read_heartbeats().is_empty());
+    timer.stop(&mut |_| {}).unwrap();
+    let _timer = start_with_record(now_s - 400 * 24 * 3600);
+    until("the missed run", || read_heartbeats().len() == 1);
+    assert!(last_run_s("report.timer").unwrap() >= now_s);
 }
 
 #[test]

@@ -104,5 +104,6 @@ pub(super) fn spec(resource: &Resource) -> Spec {
         },
         own_monitor: resource.own_monitor,
         cleared: resource.cleared,
+        last_run_s: resource.last_run_s(),
     }
 }

@@ -62,6 +62,7 @@ pub(crate) mod state_delta;
 mod state_exchange;
 mod steps;
 pub(crate) mod storage;
+mod timer_runs;
 mod trust;
 mod unstable;
 pub(crate) mod yielding;

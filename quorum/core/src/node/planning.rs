@@ -79,6 +79,8 @@ impl Node {
             self.plan_at = self.plan_at.min(end);
         }
         self.record_hiccups(now, &mut orders);
+        // These come first, so that a group's next node has them before its assignment.
+        orders.splice(..0, self.record_timer_runs());
         orders.extend(self.record_start_times(now));
         orders.extend(self.count_hold_down(now));
         let Some(ordering) = self.local_replica.ordering() else {

@@ -77,6 +77,10 @@ pub struct Findings {
     /// What agents say about resources whose groups are elsewhere, if the node asks them.
     #[n(7)]
     pub agents: Option<AgentReplies>,
+    /// When timers have last elapsed, if the log lacks that: by group and resource, in seconds
+    /// since 1970.
+    #[cbor(n(8), default)]
+    pub timer_runs: BTreeMap<(String, String), u32>,
 }
 
 /// What a node has learned from the agents of resources that it does not run.

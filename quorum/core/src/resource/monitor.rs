@@ -31,6 +31,8 @@ pub struct Spec {
     /// The position at which the resource's failures were last cleared. Earlier failures do not
     /// count.
     pub cleared: Option<Position>,
+    /// For a persistent timer: the time after which runs are still due, in seconds since 1970.
+    pub last_run_s: Option<u32>,
 }
 
 impl Spec {

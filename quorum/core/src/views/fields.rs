@@ -410,6 +410,7 @@ pub(super) const RESOURCE_FIELDS: &[Field] = &[
     cluster_set_field("unstored", Form::Text(TEXT_BYTES_MAX)),
     cluster_set_field("strict", Form::Flag),
     cluster_set_field("mounted", Form::Flag),
+    cluster_set_field("last_run_s", Form::Number(0, u32::MAX as i64)),
     cluster_set_field("boot", Form::Text(64)),
     cluster_set_field("running", Form::Text(32 * 1024)),
 ];

@@ -88,6 +88,7 @@ struct RareFields {
     unstored: Option<String>,
     strays: Option<StrayRule>,
     added: Option<Position>,
+    last_run_s: Option<u32>,
 }
 
 impl RareFields {
@@ -101,6 +102,7 @@ impl RareFields {
             unstored: read.text("unstored")?,
             strays: (read.text(StrayRule::SETTING)?.as_deref()).and_then(StrayRule::named),
             added: read.position("added")?,
+            last_run_s: read.optional_number("last_run_s")?,
         };
         Ok((fields != Self::default()).then(|| Box::new(fields)))
     }
@@ -174,6 +176,13 @@ impl Resource {
     #[must_use]
     pub fn added(&self) -> Option<Position> {
         self.rare.as_ref()?.added
+    }
+
+    /// For a persistent timer: returns when it last elapsed on any node, or else when it was first
+    /// started, in seconds since 1970.
+    #[must_use]
+    pub fn last_run_s(&self) -> Option<u32> {
+        self.rare.as_ref()?.last_run_s
     }
 
     /// Returns the first option of a health check that is set, with or without a check.

@@ -178,5 +178,6 @@ fn spec(resource: &Resource) -> Spec {
         checks: Checks::default(),
         own_monitor: false,
         cleared: None,
+        last_run_s: None,
     }
 }

@@ -270,6 +270,7 @@ fn spec(needs: &str) -> Spec {
         checks: Checks::default(),
         own_monitor: false,
         cleared: None,
+        last_run_s: None,
     }
 }
 

@@ -6,6 +6,7 @@ pub use super::filesystem::lost_mounts::GroupMount;
 pub use super::ocf::external::{external_work, probe_agent};
 pub use super::rehearsal::{Finding, has_rehearsal, rehearse};
 pub use super::table::existing_parameters;
+pub use super::unit::stamp::last_run_s;
 pub use super::unit::stray::probe_service;
 pub use super::updates::ParameterUpdates;
 pub use crate::compat::texts::{GuestRemark, describe_exit, is_process_exit};

@@ -99,6 +99,9 @@ pub struct Place {
     /// The directory with the resource's secrets, if it uses any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secrets: Option<std::path::PathBuf>,
+    /// For a persistent timer, the time after which runs are still due, in seconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_run_s: Option<u32>,
 }
 
 /// Returns `QCTL_INSTANCE` with its value, if the group is an instance.

@@ -7,6 +7,7 @@
 use super::certificate::HttpsFault;
 use super::disk_health::DiskHealth;
 use super::standby::StandbyProbes;
+use super::timer_runs::TimerRuns;
 use crate::base::Context;
 use crate::base::conditions::reported::standby::Readiness;
 use crate::base::evidence::Probes;
@@ -49,6 +50,7 @@ pub(crate) struct ReachabilityGaps {
     findings: Findings,
     state_directory: Watcher,
     mounts: MountCheck,
+    timer_runs: TimerRuns,
     /// The groups for which this node asks to be tried last, because a rehearsal has failed.
     doubts: Vec<(Gap, String)>,
     references: ReferenceProber,
@@ -135,6 +137,7 @@ impl Part for ReachabilityGaps {
             references: self.findings.references.clone(),
             gaps: found,
             is_https_down,
+            timer_runs: self.timer_runs.poll(cx, wait),
             agents: Some(sources.strays.agent_replies().clone()),
             ..Findings::default()
         };

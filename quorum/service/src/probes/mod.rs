@@ -13,4 +13,5 @@ pub(crate) mod open_files;
 pub(crate) mod overdue;
 mod standby;
 pub(crate) mod state_directory;
+mod timer_runs;
 pub(crate) mod validity;

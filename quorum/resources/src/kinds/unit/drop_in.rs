@@ -146,13 +146,11 @@ impl DropIn {
             // Sockets start before all services, so they cannot be ordered after qctl.service.
             format!("{head}AssertPathExists={may_run}\nStartLimitIntervalSec=0\n")
         } else if is_timer(service) {
-            // Each node has its own record of the last run, so `Persistent=` would repeat runs.
             format!(
                 "{head}AssertPathExists={may_run}\n\
                  StartLimitIntervalSec=0\n\
                  Before=qctl-shutdown.service\n\
                  [Timer]\n\
-                 Persistent=no\n\
                  RemainAfterElapse=yes\n"
             )
         } else {

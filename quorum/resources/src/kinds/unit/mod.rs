@@ -37,6 +37,7 @@ mod part;
 mod rehearsal;
 mod reload;
 mod scope;
+pub(super) mod stamp;
 pub(super) mod stray;
 mod systemd;
 mod timer;

@@ -213,10 +213,6 @@ impl Systemd {
         self.property(timer, TIMER_INTERFACE, "Unit")
     }
 
-    pub(super) fn is_persistent(&self, timer: &LoadedUnit) -> Result<bool, SystemdError> {
-        self.property(timer, TIMER_INTERFACE, "Persistent")
-    }
-
     /// Returns whether an active timer has neither started its job nor scheduled a run.
     pub(super) fn never_elapses(&self, timer: &LoadedUnit) -> Result<bool, SystemdError> {
         let state: String = self.property(timer, UNIT_INTERFACE, "SubState")?;

@@ -7,7 +7,7 @@
 use super::adopt::{detect_delegation, try_adopt, unit_exists};
 use super::part::{Part, freeze_parts};
 use super::systemd::{Systemd, SystemdError};
-use super::{Kind, Outcome, Place, REPLY_TIMEOUT, Service, Trouble, boot, name};
+use super::{Kind, Outcome, Place, REPLY_TIMEOUT, Service, Trouble, boot, name, stamp};
 use crate::kinds::spelling;
 use quorum_arbiter::internal::periodic;
 use quorum_core::kinds::{NO_RUN_PREFIX, RUN_FAILED_PREFIX};
@@ -103,11 +103,6 @@ impl TimerUnits {
                 ));
             }
         }
-        if systemd.is_persistent(&systemd.load(timer)?)? {
-            remarks.push(format!(
-                "Persistent= of {timer} is turned off, because a node would repeat the runs of other nodes"
-            ));
-        }
         let files = systemd.files(&systemd.load(timer)?)?;
         let mut texts = files.iter().flat_map(std::fs::read_to_string);
         if texts.any(|text| text.lines().any(|line| line.starts_with("OnActiveSec="))) {
@@ -144,6 +139,8 @@ pub(super) fn verify(systemd: &Systemd, timer: &str, service: &str) -> Result<()
 struct Timer {
     name: String,
     job: Service,
+    /// The cluster's record of the last run, in seconds since 1970.
+    last_run_s: Option<u32>,
     /// Why the job is not doing its work.
     failure: Option<String>,
     /// The start time of the first run that was seen after the failure.
@@ -156,6 +153,7 @@ struct Timer {
 pub(super) fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     let TimerUnits { timer, service } = TimerUnits::of(&place.parameters)?;
     Ok(Box::new(Timer {
+        last_run_s: place.last_run_s,
         job: Service::new(service, Some(timer.clone()), place),
         name: timer,
         failure: None,
@@ -226,6 +224,10 @@ impl Kind for Timer {
     fn start(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
         self.late_start_guard = None;
         self.job.prepare_start(report)?;
+        // On a full disk, an extra run is better than a timer that does not start.
+        if let Err(why) = stamp::prepare(&self.name, self.last_run_s) {
+            report(&format!("cannot tell systemd when the last run was: {why}"));
+        }
         self.job.run_job("StartUnit", &self.name, report)?;
         self.check(false)
     }

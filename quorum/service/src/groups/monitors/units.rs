@@ -91,6 +91,7 @@ fn unit_place(unit: &Unit, spec: &Spec, context: &ResourceContext) -> Place {
     if place.parameters.remove(SPEC_PARAMETER).is_some() {
         place.secrets = Some(context.secrets.join(&unit.group).join(&unit.resource));
     }
+    place.last_run_s = spec.last_run_s;
     place.silent.clone_from(&context.unreachable);
     place.folder = quorum_resources::kinds::standby::is_replicated(&spec.kind, &spec.parameters)
         .then(|| context.copies.join(&unit.group).join(&unit.resource));
@@ -133,6 +134,7 @@ pub(super) fn unknown_spec() -> Spec {
         checks: Checks::default(),
         own_monitor: false,
         cleared: None,
+        last_run_s: None,
     }
 }
 
