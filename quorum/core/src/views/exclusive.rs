@@ -8,7 +8,7 @@
 
 use super::{Group, ReferenceTarget, Resource, Views};
 use crate::kinds::{Claim, DefaultPort, TypeFacts};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
@@ -44,6 +44,20 @@ pub struct Duplicate {
     pub resources: [String; 2],
     /// The shared object, such as `the mount point /srv`.
     pub shared: String,
+}
+
+/// Returns the mount point or the data directory that only this resource may use, as written.
+#[must_use]
+pub fn exclusive_directory<'a>(
+    kind: &str,
+    parameters: &'a BTreeMap<String, String>,
+) -> Option<&'a str> {
+    TypeFacts::of(kind).claims.iter().find_map(|claim| {
+        let (Claim::MountPoint(name) | Claim::DataDirectory(name)) = claim else {
+            return None;
+        };
+        parameters.get(*name).map(String::as_str)
+    })
 }
 
 impl Resource {

@@ -64,7 +64,7 @@ pub(crate) use cluster::{DISK_KEYS, DISK_SINCE_KEYS, NEXT_DISK_KEYS, is_disk_key
 pub use copies::{Copies, Quorum, Replication};
 pub use days::Days;
 pub use disk_set::DiskSet;
-pub use exclusive::Duplicate;
+pub use exclusive::{Duplicate, exclusive_directory};
 pub use fields::{
     FILES_BYTES_MAX, Field, FieldWriter, Form, fields_of, form_of, is_resource_setting,
 };

@@ -174,11 +174,14 @@ pub(crate) fn on_preflight_query(
     // Earlier versions ask only about units.
     let prospects: Vec<Prospect> = serde_json::from_slice(prospects).unwrap_or_default();
     let names = (cx.seat.name.clone(), cx.name_of(cx.me));
+    let directories = planned_resources::links::Directories::on(&names.1, cx.node.views());
     peer_query::spawn_reply(cx, from, move || {
         let units = units.iter().take(CHECKS_MAX);
         let units: Vec<_> = units.map(|unit| units::inspect(unit)).collect();
         let prospects = prospects.iter().take(CHECKS_MAX);
-        let prospects: Vec<_> = prospects.map(|one| one.inspect(&names)).collect();
+        let prospects: Vec<_> = prospects
+            .map(|one| directories.check(one, one.inspect(&names)))
+            .collect();
         Message::Has {
             ticket,
             units: serde_json::to_vec(&units).unwrap_or_default(),

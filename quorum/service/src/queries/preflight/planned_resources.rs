@@ -4,6 +4,7 @@
 mod guest_fencing;
 mod guest_images;
 mod health_checks;
+pub(super) mod links;
 pub(super) mod roll_programs;
 
 use quorum_api::admin::Problem;
