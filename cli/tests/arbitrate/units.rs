@@ -26,6 +26,23 @@ fn unit_starts_even_if_the_disk_appears_late() {
 }
 
 #[test]
+fn unit_starts_if_the_disk_was_there_before_systemd_and_delays_no_boot() {
+    for name in ["qctl-arbitrate@.service", "qctl-run@.service"] {
+        let unit = unit(name);
+        for needed in [
+            ("WantedBy", "multi-user.target"),
+            ("DefaultDependencies", "no"),
+            ("Conflicts", "shutdown.target"),
+        ] {
+            assert!(
+                settings(&unit).any(|one| one == needed),
+                "{name}: {needed:?}"
+            );
+        }
+    }
+}
+
+#[test]
 fn run_unit_does_not_sandbox_the_service() {
     let unit = unit("qctl-run@.service");
     let restricts = |setting: &str| {

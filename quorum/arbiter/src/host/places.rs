@@ -8,13 +8,16 @@
 //! * Other users have only emulated disks. They use `$XDG_STATE_HOME/qctl` or `~/.local/state/qctl`
 //!   for state, and `$XDG_RUNTIME_DIR/qctl` or `/tmp/qctl-UID` for locks.
 //!
-//! Invariant: all processes on a host that can reach a real disk use the same directories,
+//! Invariant: all processes on a host that can reach a real disk use the same runtime directory,
 //! regardless of their environment. With two lock directories, a second arbiter would have to
-//! disturb the first one to find out that it is alive. A systemd unit's `StateDirectory=qctl` and
-//! `RuntimeDirectory=qctl` are these same directories.
+//! disturb the first one to find out that it is alive. A systemd unit's `RuntimeDirectory=qctl` is
+//! this same directory. They share their state directory too, except for `qctl-arbitrate@.service`.
 
 use scsi::internal::places::{self, Environment, User, dir_from_variable};
 use std::path::PathBuf;
+
+/// The state directory of `qctl-arbitrate@.service`, whose dynamic user owns it.
+const UNIT_STATE_DIR: &str = "/var/lib/qctl-arbitrate";
 
 /// Returns the default for [`crate::arbiter::Settings::state_dir`].
 #[must_use]
@@ -52,7 +55,12 @@ fn user() -> User {
 
 fn state_dir_of(user: User, environment: Environment<'_>) -> PathBuf {
     if user.reaches_disks {
-        return PathBuf::from("/var/lib/qctl");
+        let is_unit = environment("STATE_DIRECTORY").is_some_and(|dir| dir == UNIT_STATE_DIR);
+        return PathBuf::from(if is_unit {
+            UNIT_STATE_DIR
+        } else {
+            "/var/lib/qctl"
+        });
     }
     let state = dir_from_variable("XDG_STATE_HOME", environment)
         .or_else(|| dir_from_variable("HOME", environment).map(|home| home.join(".local/state")))
@@ -84,6 +92,16 @@ mod tests {
             user(false).runtime_dir(&elsewhere),
             Path::new("/elsewhere/qctl")
         );
+    }
+
+    #[test]
+    fn unit_with_a_dynamic_user_has_its_own_state_but_shares_the_locks() {
+        let unit = |_: &str| Some("/var/lib/qctl-arbitrate".into());
+        assert_eq!(
+            state_dir_of(user(true), &unit),
+            Path::new("/var/lib/qctl-arbitrate")
+        );
+        assert_eq!(user(true).runtime_dir(&unit), Path::new("/run/qctl"));
     }
 
     #[test]
