@@ -152,7 +152,7 @@ pub(crate) struct Args {
     /// the owner has reserved the disk again
     #[arg(long)]
     accept_no_aptpl: bool,
-    /// Remove the registrations of another cluster, and take its disk unless a qctl owner defends it
+    /// Remove the registrations of another cluster, and take its disk unless qctl defends it
     #[arg(long)]
     evict_foreign: bool,
     #[command(flatten)]

@@ -15,8 +15,8 @@ pub(crate) fn read(session: &mut Session) -> Contents {
 /// The consent to reserve a disk of other cluster software.
 #[derive(clap::Args, Clone, Copy, Debug)]
 pub(super) struct SharedContentArgs {
-    /// Reserve the disk even if it has the signature of other cluster software, such as SBD, sanlock
-    /// or GFS2. Any host that still uses it can be locked out
+    /// Reserve the disk even if it has the signature of other cluster software, such as SBD,
+    /// sanlock or GFS2. Any host that still uses it can be locked out
     #[arg(long)]
     accept_shared_content: bool,
 }

@@ -14,8 +14,8 @@ use std::time::Duration;
 /// The option that states another arbiter's times.
 #[derive(clap::Args, Clone, Copy, Debug, Default)]
 pub(crate) struct HolderTimes {
-    /// The --profile or --takeover of the qctl node that holds the disk, so that it gets the time to
-    /// defend the disk or to stop. Needed only if the command asks for it
+    /// The --profile or --takeover of the qctl node that holds the disk, so that it gets the time
+    /// to defend the disk or to stop. Needed only if the command asks for it
     #[arg(long, value_name = "NAME|DURATION", value_parser = times::parse_choice)]
     holder_times: Option<Choice>,
 }

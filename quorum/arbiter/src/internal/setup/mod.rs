@@ -165,8 +165,8 @@ impl ReadyDisk {
     }
 }
 
-/// Applies the guards of [`LocalUse::Refused`] for a host that registers without an arbiter: refuses
-/// a disk that is in use, and flushes old writes while the disk still rejects them. Returns
+/// Applies the guards of [`LocalUse::Refused`] for a host that registers without an arbiter:
+/// refuses a disk that is in use, and flushes old writes while the disk still rejects them. Returns
 /// warnings for the user.
 ///
 /// # Errors
