@@ -502,24 +502,6 @@ fn suspended_owner_loses_its_command_before_takeover_and_exits_106() {
 }
 
 #[test]
-fn then_command_starts_on_ownership_and_is_detached() {
-    retry_if_late(|| {
-        let world = World::new();
-        let file = world.file("then");
-        // The command must close the pipe, because this test reads it until EOF.
-        let line = format!("echo $$ > {}; exec sleep 1000 >&- 2>&-", file.display());
-        let mut qctl = world.start(1, &["--then", &line], &[]);
-        qctl.until("owner");
-        let then = world.wait_for_number_in_file("then");
-        qctl.signal(Signal::SIGTERM);
-        assert_eq!(qctl.wait_for_exit().0, Some(0));
-        assert!(is_alive(then));
-        kill(Pid::from_raw(then), Signal::SIGTERM).unwrap();
-        until_dead(then);
-    });
-}
-
-#[test]
 fn a_command_that_cannot_be_started_gives_the_disk_back() {
     retry_if_late(|| {
         let world = World::new();

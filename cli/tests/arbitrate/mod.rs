@@ -191,7 +191,8 @@ fn wrong_arguments_end_with_1_and_change_nothing() {
         &["--node=0"][..],
         &["--grace=5"],
         &["--profile=slow"],
-        &["--then=x", "--watchdog-nowayout-ok"],
+        &["--then=x"],
+        &["--watchdog-nowayout-ok"],
         // A watchdog timeout in whole seconds does not fit this profile.
         &["--watchdog=/dev/null", "--profile=fast"],
     ] {

@@ -204,9 +204,6 @@ pub(crate) struct Args {
     /// Serve Prometheus metrics on this address and port, or on this local port
     #[arg(long, value_name = "ADDRESS")]
     metrics: Option<metrics::Address>,
-    /// Run this shell command once on becoming the owner; it is not stopped when ownership ends
-    #[arg(long, value_name = "CMD", conflicts_with = "command")]
-    then: Option<String>,
     /// Run this command while this node owns the disk
     #[arg(last = true, value_name = "CMD")]
     command: Vec<OsString>,

@@ -102,7 +102,6 @@ pub(super) fn run<S: State + 'static>(
     *lock(&candidate.latest_term) = Some(inbox.clone());
     let setup = Setup {
         command: false,
-        errand: false,
         mounts: false,
         log: Some(LogPlace::OnTheDisk),
         reads_marks: true,
@@ -426,7 +425,6 @@ impl<S> Term<'_, S> {
             | TenancyOutput::Detach
             | TenancyOutput::TellUnmounted { .. }
             | TenancyOutput::Start
-            | TenancyOutput::StartErrand
             | TenancyOutput::Stop
             | TenancyOutput::Kill
             | TenancyOutput::Fence

@@ -36,7 +36,6 @@ struct Harness {
 fn parse_plan(command: &Command) -> Outcome<Setup> {
     let mut plan = Setup {
         command: false,
-        errand: false,
         mounts: false,
         log: None,
         reads_marks: true,
@@ -49,7 +48,6 @@ fn parse_plan(command: &Command) -> Outcome<Setup> {
     while let Some(word) = args.next_pos() {
         match word {
             "command" => plan.command = true,
-            "errand" => plan.errand = true,
             "mount" => plan.mounts = true,
             "scsi2" => plan.reads_marks = false,
             other => return Err(format!("plan {other}?").into()),
@@ -232,7 +230,6 @@ fn describe_output(output: &Output) -> String {
         Output::BlameLog => "blame the log".into(),
         Output::Mark => "send the mark".into(),
         Output::Start => "start the command".into(),
-        Output::StartErrand => "start the errand".into(),
         Output::Stop => "stop the command".into(),
         Output::Kill => "kill the command".into(),
         Output::Fence => "fence the command".into(),

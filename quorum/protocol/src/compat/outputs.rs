@@ -50,7 +50,6 @@ exhaustive! {
         BlameLog,
         Mark,
         Start,
-        StartErrand,
         Stop,
         Kill,
         Fence,

@@ -10,9 +10,6 @@ use std::time::Duration;
 pub struct Plan {
     /// Whether to run a command while the disk is owned.
     pub command: bool,
-    /// Whether to start a one-off subprocess when this node becomes the owner. Its lifetime is not
-    /// tied to ownership.
-    pub errand: bool,
     /// Whether to mount a file system on the disk.
     pub mounts: bool,
     /// The location of the log to claim, if any.
@@ -34,7 +31,6 @@ impl Plan {
     pub const fn new(stop_time: Duration) -> Self {
         Self {
             command: false,
-            errand: false,
             mounts: false,
             log: None,
             reads_marks: true,
@@ -219,8 +215,6 @@ pub enum Output {
     Mark,
     /// Start the command.
     Start,
-    /// Start the detached subprocess, which keeps running if the disk is lost.
-    StartErrand,
     /// Stop the command with TERM, followed by KILL after the grace period.
     Stop,
     /// Kill the command.

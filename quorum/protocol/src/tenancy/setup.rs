@@ -10,8 +10,6 @@ use std::time::Duration;
 pub struct Setup {
     /// See [`Plan::command`].
     pub command: bool,
-    /// See [`Plan::errand`].
-    pub errand: bool,
     /// See [`Plan::mounts`].
     pub mounts: bool,
     /// See [`Plan::log`].
@@ -34,7 +32,6 @@ impl Setup {
     pub fn build(self) -> Tenancy {
         let plan = Plan {
             command: self.command,
-            errand: self.errand,
             mounts: self.mounts,
             log: self.log,
             reads_marks: self.reads_marks,

@@ -144,8 +144,6 @@ impl Tenancy {
         self.owned_since = Some(self.now);
         if self.plan.command {
             self.start_command();
-        } else if self.plan.errand {
-            self.push(Output::StartErrand);
         }
         self.push(Output::Enter(Phase::Owning));
     }

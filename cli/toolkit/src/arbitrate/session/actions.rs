@@ -59,7 +59,6 @@ impl Session<'_> {
             TenancyOutput::BlameLog => self.report_log_failure(),
             TenancyOutput::Mark => return self.send_hand_over_mark(),
             TenancyOutput::Start => return self.start_command(),
-            TenancyOutput::StartErrand => self.start_then_command(),
             TenancyOutput::Stop if self.history.has_rival => {
                 self.command.iter().for_each(|it| it.stop(self.loss_grace));
             }

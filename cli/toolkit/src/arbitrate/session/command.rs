@@ -1,4 +1,4 @@
-//! Starts the command after `--` or the shell line of `--then`, and handles their status reports.
+//! Starts the command after `--`, and handles its status reports.
 
 use super::{Message, Session};
 use crate::arbitrate::command_record::CommandRecordFile;
@@ -8,13 +8,11 @@ use crate::common::clock::since_boot;
 use nix::unistd::Pid;
 use quorum_arbiter::internal::guard::Guard;
 use quorum_arbiter::keeper::{
-    Cgroup, CommandUpdate, DEADLINE_EXPIRED_ERRNO, DeadlineAction, Job, Report, SpawnedChild,
-    SupervisedCommand, unblock_signals,
+    Cgroup, CommandUpdate, DEADLINE_EXPIRED_ERRNO, DeadlineAction, Job, Report, SupervisedCommand,
 };
 use quorum_protocol::tenancy::internal::FreezeInput;
 use quorum_protocol::tenancy::{Input, Phase};
 use std::fs::{File, read_to_string};
-use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 
 /// The name of the command's cgroup. It includes a time, because a cgroup can outlive its process,
@@ -95,38 +93,6 @@ impl Session<'_> {
             )),
         }
         cgroup
-    }
-
-    /// Starts the `--then` command. The command may keep running after this node stops owning the
-    /// disk. If the command exits first, the node keeps the disk.
-    pub(super) fn start_then_command(&mut self) {
-        let Some(line) = self.args.then.clone() else {
-            return;
-        };
-        let mut command = Command::new("/bin/sh");
-        command.arg("-c").arg(&line).envs(self.environment());
-        for name in ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"] {
-            command.env_remove(name);
-        }
-        unblock_signals(&mut command);
-        match SpawnedChild::start(command.stdin(Stdio::null())) {
-            Ok(mut child) => {
-                self.print(What::Remark {
-                    text: format!("--then started as process {}: {line}", child.pid()),
-                });
-                let inbox = self.inbox_tx.clone();
-                std::thread::spawn(move || {
-                    let how = child
-                        .wait()
-                        .map_or_else(|e| e.to_string(), |s| s.to_string());
-                    let _loop_is_over =
-                        inbox.send(Message::ThenExited(format!("--then exited ({how})")));
-                });
-            }
-            Err(error) => self.print(What::Remark {
-                text: format!("--then could not be started: {error}"),
-            }),
-        }
     }
 
     fn environment(&self) -> Vec<(&'static str, String)> {

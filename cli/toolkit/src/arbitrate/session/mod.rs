@@ -114,8 +114,6 @@ enum Message {
     Parked(Result<(), ParkError>),
     /// The log is closed for a release, or has not responded in time.
     LogClosed,
-    /// The command of `--then` has exited.
-    ThenExited(String),
     /// The guard process cannot be started.
     Unguarded(String),
     /// A finding from reading the log back.
@@ -328,7 +326,6 @@ pub(super) fn run(
 fn tenancy_setup(args: &Args, mode: Mode, stop_time: Duration) -> TenancySetup {
     TenancySetup {
         command: !args.command.is_empty(),
-        errand: args.then.is_some(),
         mounts: args.mount.is_some(),
         log: args.log.as_ref().map(|place| match place {
             LogLocation::Disk => LogPlace::OnTheDisk,
@@ -435,7 +432,7 @@ impl Session<'_> {
                 write_failed(&mut self.tenancy, now());
                 self.step(Input::Tick);
             }
-            Message::ThenExited(text) | Message::LogFinding(Finding::Damage(text)) => {
+            Message::LogFinding(Finding::Damage(text)) => {
                 self.print(What::Remark { text });
             }
         }

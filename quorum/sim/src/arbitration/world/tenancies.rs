@@ -72,7 +72,6 @@ impl Tenant {
     pub(crate) fn new(config: &Config, program: &Program) -> Self {
         let setup = Setup {
             command: !program.is_election,
-            errand: false,
             mounts: false,
             log: config.policy.has_log.then_some(LogPlace::OnTheDisk),
             reads_marks: true,
@@ -201,13 +200,12 @@ impl World {
             | TenancyOutput::TellMarked { .. }
             | TenancyOutput::TellLogHangs
             | TenancyOutput::TellAllHangs => {}
-            // This world has no file system, log handle, `--then` command or watchdog.
+            // This world has no file system, log handle or watchdog.
             TenancyOutput::Mount
             | TenancyOutput::Unmount
             | TenancyOutput::Detach
             | TenancyOutput::KeepLog
             | TenancyOutput::DropLog
-            | TenancyOutput::StartErrand
             | TenancyOutput::DisarmWatchdog => {}
         }
     }
