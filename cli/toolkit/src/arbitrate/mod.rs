@@ -110,9 +110,9 @@ pub(crate) struct Args {
     /// The disk: /dev/sdX, /dev/sgN, /dev/disk/by-id/..., /dev/mapper/..., /dev/nvmeXnY, or
     /// emu:FILE?nexus=NAME
     disk: String,
-    /// The protocol. With scsi2, every challenge resets the disk, which leaves it open to all nodes
-    /// until the owner reserves it again: up to 3% of the time while another node waits
-    #[arg(long, value_enum, default_value = "auto")]
+    /// The protocol. With scsi2, CMD runs twice if two hosts share a nexus or differ in their
+    /// timings, and the disk admits any host's writes after each stop and during each challenge
+    #[arg(long, value_enum, default_value = "pr")]
     mode: ModeArg,
     /// The timing profile: classic, medium, default or fast. Must be the same on every node of the
     /// cluster; `qctl log retime` changes that of a log

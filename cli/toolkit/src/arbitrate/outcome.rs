@@ -240,7 +240,8 @@ pub(super) fn refusal_error(disk: &str, refused: &Refused) -> Failure {
             Exit::Unsupported,
             message,
             format!(
-                "qctl disk check {}   (shows its capabilities); then choose a --mode",
+                "qctl disk check {}   (shows its capabilities); if the disk has only SCSI-2 \
+                 reservations, --mode scsi2 uses them, at the risk of two owners and of lost data",
                 quoted(disk)
             ),
         ),

@@ -1,5 +1,4 @@
-//! Turns the arguments into arbiter settings: opens the disk, chooses the protocol and resolves the
-//! names.
+//! Turns the arguments into arbiter settings: opens the disk, and resolves the names.
 
 use super::Args;
 use super::mount::{LeftoverError, Leftovers, protection};
@@ -12,7 +11,6 @@ use crate::common::clock::ms;
 use crate::common::exit::{Exit, Failure};
 pub(crate) use crate::common::named::ProfileArg;
 use crate::common::output::print_warning;
-use crate::common::words::quoted;
 use quorum_arbiter::arbiter::{Settings, WatchdogOptions};
 use quorum_arbiter::internal::advice::unmount_caution;
 use quorum_arbiter::internal::epoch_file::EpochFile;
@@ -26,7 +24,7 @@ use quorum_protocol::times::{Demand, Times};
 use scsi::disk::internal::{ArbiterPreview, preview_arbiter};
 use scsi::disk::{AccessMethod, Disk, Options, Purpose};
 use scsi::internal::hash::fnv1a64;
-use scsi::reservation::{Answer, Capabilities, Reply, Support, Verb};
+use scsi::reservation::{Answer, Verb};
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -98,7 +96,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
         |purpose| open_without_leftovers(args, context, purpose, &running),
         |error| refusal_beside(error, &args.disk, running.get()),
     )?;
-    let (mode, why) = choose_mode(args.mode, checked.disk())?;
+    let mode = Mode::from(args.mode);
     if args.freeze_for.is_some() {
         refuse_unsafe_freeze(mode)?;
     }
@@ -150,7 +148,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
         accept_no_way_out: args.watchdog_nowayout_ok,
     });
     Ok(Setup {
-        started: start_event(args, disk, &settings, mode, &why),
+        started: start_event(args, disk, &settings),
         site: site(args, disk)?,
         epochs: EpochFile::of(disk, &args.cluster, &settings, host.is_some()),
         settings,
@@ -365,57 +363,6 @@ fn policy(args: &Args) -> Policy {
     }
 }
 
-/// Chooses the protocol, and returns it with the reason for the choice.
-pub(super) fn choose_mode(asked: ModeArg, disk: &mut Disk) -> Result<(Mode, String), Failure> {
-    match asked {
-        ModeArg::Pr => return Ok((Mode::Persistent, "as requested".to_owned())),
-        ModeArg::Scsi2 => return Ok((Mode::Spc2, "as requested".to_owned())),
-        ModeArg::Auto => {}
-    }
-    let can = query_capabilities(disk);
-    match (can.persistent, can.spc2) {
-        (Support::Yes, _) => Ok((Mode::Persistent, "supported by the disk".to_owned())),
-        (Support::Unknown, Support::No | Support::Unknown) => Ok((
-            Mode::Persistent,
-            "the safer choice, as the disk does not report what it supports".to_owned(),
-        )),
-        (Support::No | Support::Unknown, Support::Yes) => Ok((
-            Mode::Spc2,
-            "the disk does not support persistent reservations".to_owned(),
-        )),
-        (Support::No, Support::Unknown) => Ok((
-            Mode::Spc2,
-            "the disk does not support persistent reservations; SCSI-2 support is unknown"
-                .to_owned(),
-        )),
-        (Support::No, Support::No) => Err(Failure::new(
-            Exit::Unsupported,
-            format!(
-                "{} supports neither persistent nor SCSI-2 reservations",
-                disk.name
-            ),
-            format!(
-                "qctl disk check {}   (shows its capabilities)",
-                quoted(&disk.name)
-            ),
-        )),
-    }
-}
-
-/// Returns the disk's capabilities from the first path that responds. If no path responds, returns
-/// the cached capabilities.
-fn query_capabilities(disk: &mut Disk) -> Capabilities {
-    for path in &mut disk.paths {
-        let exchange = path
-            .reservations
-            .perform(&Verb::ReadCapabilities, OPEN_TIMEOUT);
-        if let Answer::Done(Reply::Capabilities(can)) = exchange.answer {
-            return can;
-        }
-    }
-    disk.paths[0].reservations.capabilities()
-}
-
 /// Removes paths that do not work. A SCSI-2 reservation belongs to one path, and the user should
 /// not have to choose between a working path and a dead one.
 pub(super) fn remove_dead_paths(disk: &mut Disk) {
@@ -480,8 +427,12 @@ pub(super) fn default_node_number(disk: &Disk) -> (NodeNumber, &'static str) {
     (NodeNumber(number + 1), of)
 }
 
-fn start_event(args: &Args, disk: &Disk, settings: &Settings, mode: Mode, why: &str) -> What {
-    let times: Times = settings.config.times;
+fn start_event(args: &Args, disk: &Disk, settings: &Settings) -> What {
+    let Config { times, mode, .. } = settings.config;
+    let why = match mode {
+        Mode::Persistent => "the default",
+        Mode::Spc2 => "as requested",
+    };
     What::Started {
         disk: disk.name.clone(),
         wwid: settings.wwid.clone(),
@@ -513,11 +464,19 @@ fn too_many_paths_error(disk: &Disk) -> Failure {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub(crate) enum ModeArg {
     /// Persistent reservations (SCSI-3, NVMe)
+    #[value(alias = "auto")]
     Pr,
     /// SCSI-2 RESERVE and LUN reset
     Scsi2,
-    /// Persistent reservations if the disk supports them
-    Auto,
+}
+
+impl From<ModeArg> for Mode {
+    fn from(mode: ModeArg) -> Self {
+        match mode {
+            ModeArg::Pr => Self::Persistent,
+            ModeArg::Scsi2 => Self::Spc2,
+        }
+    }
 }
 
 #[cfg(test)]

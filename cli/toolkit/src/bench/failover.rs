@@ -223,7 +223,7 @@ impl Args {
             ));
         }
         if self.pause.is_some()
-            && (self.why_no_cut().is_some() || self.contended.mode()? == Mode::Spc2)
+            && (self.why_no_cut().is_some() || self.contended.mode() == Mode::Spc2)
         {
             return Err(Failure::usage(
                 "--pause needs an iscsi:// disk with persistent reservations",

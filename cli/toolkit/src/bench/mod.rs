@@ -144,19 +144,12 @@ struct Contended {
 }
 
 impl Contended {
-    fn mode(&self) -> Result<Mode, Failure> {
-        match self.mode {
-            ModeArg::Pr => Ok(Mode::Persistent),
-            ModeArg::Scsi2 => Ok(Mode::Spc2),
-            ModeArg::Auto => Err(Failure::usage(
-                "--mode must be `pr` or `scsi2`, so that benchmark results are comparable",
-                "`qctl disk check DISK` shows which modes the disk supports",
-            )),
-        }
+    fn mode(&self) -> Mode {
+        self.mode.into()
     }
 
-    fn times(&self) -> Result<Times, Failure> {
-        Ok(self.profile.0.times(self.mode()?))
+    fn times(&self) -> Times {
+        self.profile.0.times(self.mode())
     }
 
     /// Opens the disk, prepares the contenders' options and reports the start. Returns `None` if
@@ -171,8 +164,8 @@ impl Contended {
         let Some(site) = TestDisk::open_for_contest(self, other, context)? else {
             return Ok(None);
         };
-        let times = self.times()?;
-        let mode = self.mode()?.name();
+        let times = self.times();
+        let mode = self.mode().name();
         let rules = Rules::of(mode, self.profile.0.name(), self.contenders, &times);
         let mut conditions =
             Conditions::now(site.name(), site.way.name(), &site.identity, Some(rules));
@@ -181,11 +174,9 @@ impl Contended {
             bench,
             conditions: &conditions,
         })?;
-        let without_log = self.contender_options(None)?;
+        let without_log = self.contender_options(None);
         let log = self.log.as_deref().or_else(|| site.log());
-        let with_log = log
-            .map(|log| self.contender_options(Some(log)))
-            .transpose()?;
+        let with_log = log.map(|log| self.contender_options(Some(log)));
         let outcome = Outcome {
             bench: bench.to_owned(),
             conditions,
@@ -204,15 +195,15 @@ impl Contended {
         }))
     }
 
-    fn contender_options(&self, log: Option<&str>) -> Result<ContenderOptions, Failure> {
-        Ok(ContenderOptions {
-            scsi2: self.mode()? == Mode::Spc2,
+    fn contender_options(&self, log: Option<&str>) -> ContenderOptions {
+        ContenderOptions {
+            scsi2: self.mode() == Mode::Spc2,
             profile: self.profile.0.name().to_owned(),
             log: log.map(str::to_owned),
             no_abort: self.no_abort,
             accept_no_aptpl: self.accept_no_aptpl,
             pause: None,
-        })
+        }
     }
 }
 

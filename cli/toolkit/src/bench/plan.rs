@@ -27,7 +27,7 @@ pub(super) fn build(
     session: &mut Session,
 ) -> Result<Plan, Failure> {
     let condition = Condition::with_admission(session, 0);
-    let mut refused = refusals(session, &condition, args.mode()?);
+    let mut refused = refusals(session, &condition, args.mode());
     for node in (2..=args.contenders).filter(|node| site.name_of(*node) != site.name()) {
         let other = site.inspect(site.name_of(node))?;
         if other.disk.identity.wwid != site.identity.wwid {
@@ -111,7 +111,7 @@ fn describe_changes(args: &Contended, site: &TestDisk) -> Result<Vec<String>, Fa
         Some("disk") => "each owner writes a new epoch to the log on the disk".to_owned(),
         Some(path) => format!("each owner writes a new epoch to the log in {path}"),
     };
-    let is_persistent = args.mode()? == Mode::Persistent;
+    let is_persistent = args.mode() == Mode::Persistent;
     let commands = if is_persistent {
         "register, reserve, preempt"
     } else {

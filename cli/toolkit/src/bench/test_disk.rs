@@ -69,7 +69,7 @@ impl TestDisk {
         other: Option<Destination<'_>>,
         context: &mut Context,
     ) -> Result<Option<Self>, Failure> {
-        let options = args.contender_options(args.log.as_deref())?;
+        let options = args.contender_options(args.log.as_deref());
         let (mut site, mut session) = match other {
             None => Self::open_with_session(&args.disks, usize::from(args.contenders), context)?,
             Some(other) => {
@@ -80,7 +80,7 @@ impl TestDisk {
         };
         if !site.is_temporary() {
             let (profile, is_dry_run) = (args.profile.0, args.consent.dry_run);
-            speed::check(&mut session, profile, args.mode()?, is_dry_run, context)?;
+            speed::check(&mut session, profile, args.mode(), is_dry_run, context)?;
         }
         let plan = plan::build(args, &site, &mut session)?;
         let mut consent = args.consent.clone();

@@ -30,8 +30,8 @@ pub(crate) struct Taking {
     /// The contenders' cluster name, for a log that admits any. A retime gives it this name
     #[arg(long, value_name = "NAME", value_parser = super::create::parse_cluster_name)]
     pub(crate) cluster: Option<String>,
-    /// The contenders' protocol: pr or scsi2 [default: as for `qctl arbitrate`, unless the log's
-    /// last owner has left no key]
+    /// The contenders' protocol: pr or scsi2 [default: pr, unless the log's last owner has left no
+    /// key]
     #[arg(long, value_parser = mode_parser())]
     pub(crate) mode: Option<Mode>,
     /// PREEMPT instead of PREEMPT AND ABORT, for targets that hang in the latter

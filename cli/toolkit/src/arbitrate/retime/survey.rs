@@ -2,7 +2,7 @@
 
 use super::evidence;
 use crate::arbitrate::quorum_log::LogLocation;
-use crate::arbitrate::setup::{self, ModeArg};
+use crate::arbitrate::setup;
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
@@ -74,11 +74,7 @@ impl Subject {
             remote_holder: None,
         };
         evidence::check_mode(args, &subject)?;
-        let mode = match args.mode {
-            Some(mode) => mode,
-            None if subject.is_election() => Mode::Persistent,
-            None => setup::choose_mode(ModeArg::Auto, &mut session.disk)?.0,
-        };
+        let mode = args.mode.unwrap_or(Mode::Persistent);
         let logs_times = subject.check_times(mode)?;
         let survey = survey(&subject.root, &mut session.disk, mode)?;
         subject.remote_holder = evidence::remote_holder(&session.disk, &survey.state);
