@@ -9,6 +9,7 @@
 mod arbitration;
 mod checking;
 mod hostile;
+mod other_disk;
 mod own_key;
 mod pauses;
 mod portals;

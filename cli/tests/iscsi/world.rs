@@ -20,21 +20,26 @@ impl Hosts {
         self.0.file(name)
     }
 
-    /// Builds the command `qctl --json ARGS` for `host`, with that host's own directories.
+    /// Builds the command `qctl --json ARGS` for `host`.
     pub(crate) fn qctl(&self, host: u8, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_qctl"));
         command
             .arg("--json")
             .args(args)
             .env("QCTL_INITIATOR", format!("iqn.2026-01.test:host-{host}"))
-            .env("STATE_DIRECTORY", self.file(&format!("state-{host}")))
-            .env("RUNTIME_DIRECTORY", self.file(&format!("run-{host}")))
             .env_remove("QCTL_CHAP_FILE")
             .env_remove("NOTIFY_SOCKET")
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         command
+    }
+
+    /// Returns the option for a target name that no other test has. Contenders remember which disk
+    /// a URL has led to, and a later test may get the same port.
+    pub(crate) fn own_target_name(&self) -> String {
+        let folder = self.0.0.file_name().unwrap().display();
+        format!("--iqn=iqn.2026-01.test:{folder}")
     }
 
     /// Runs `qctl` to completion, and returns its exit code, document and stderr.
@@ -86,6 +91,7 @@ impl Disk {
         serve
             .arg(format!("--file={}", file.display()))
             .arg("--listen=127.0.0.1:0")
+            .arg(hosts.own_target_name())
             .args(args);
         let mut server = RunningProcess::spawn(serve);
         let url = server.until("listening")["url"]

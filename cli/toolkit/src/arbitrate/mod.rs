@@ -125,6 +125,10 @@ pub(crate) struct Args {
     /// The cluster's name. Nodes with different names or timings treat each other as foreign
     #[arg(long, value_name = "NAME", default_value = DEFAULT_CLUSTER_NAME)]
     cluster: String,
+    /// Only if the disk has this WWID. Needed once if DISK has led to another disk when this host
+    /// last contended
+    #[arg(long, value_name = "WWID")]
+    wwid: Option<String>,
     /// This node's number in the cluster, 1 to 255 [default: derived from this machine's ID]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
     node: Option<u8>,

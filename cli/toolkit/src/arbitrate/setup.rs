@@ -16,8 +16,8 @@ use quorum_arbiter::internal::advice::unmount_caution;
 use quorum_arbiter::internal::epoch_file::EpochFile;
 use quorum_arbiter::internal::exclusion::PendingProof;
 use quorum_arbiter::internal::setup::{
-    self, ExpectedDisk, Guards, LocalUse, OPEN_TIMEOUT, ReadyDisk, SessionLocks, SetupError,
-    SharedContent,
+    self, ExpectedDisk, Guards, KnownDisks, LocalUse, OPEN_TIMEOUT, ReadyDisk, SessionLocks,
+    SetupError, SharedContent,
 };
 use quorum_protocol::arbitration::{Config, Mode, NodeNumber, Policy};
 use quorum_protocol::times::{Demand, Times};
@@ -73,7 +73,13 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     }
     let to_mount = args.mount.as_ref().map(|mount| mount.source());
     let known = super::again::known_disk();
+    let host = simulated_host_dir(args);
+    let known_disks = known_disks(&args.cluster, args.wwid.as_deref(), host.as_deref());
     let mut guards = guards(to_mount);
+    guards.known_disks = Some(&known_disks);
+    if let Some(wwid) = &args.wwid {
+        guards.expected = ExpectedDisk::Wwid(wwid);
+    }
     if let Some(name) = &known {
         guards.expected = ExpectedDisk::UniqueName(name);
     }
@@ -83,7 +89,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     let running = Cell::new(None);
     let sessions = match preview(&args.disk, context)? {
         Some(preview) => {
-            guards.expected.check(&preview.disk).map_err(refusal)?;
+            guards.check_identity(&preview.disk).map_err(refusal)?;
             // The old command holds the locks.
             let site = site(args, &preview.disk)?;
             remove_leftovers(&site)?;
@@ -141,7 +147,6 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     if let (Some(contender), Some(log)) = (args.contender(&config), &log) {
         log.validate(&contender)?;
     }
-    let host = simulated_host_dir(args);
     let mut settings = setup::settings(disk, config, host.as_deref()).map_err(refusal)?;
     settings.watchdog = args.watchdog.as_ref().map(|path| WatchdogOptions {
         path: path.clone(),
@@ -168,8 +173,18 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
 pub(super) const fn guards(to_mount: Option<&Path>) -> Guards<'_> {
     Guards {
         expected: ExpectedDisk::Any,
+        known_disks: None,
         local_use: LocalUse::Refused { to_mount },
         shared_content: SharedContent::Refused,
+    }
+}
+
+/// Returns this host's record of a cluster's disks. `wwid` is the value of `--wwid`.
+pub(super) fn known_disks(cluster: &str, wwid: Option<&str>, host: Option<&Path>) -> KnownDisks {
+    KnownDisks {
+        state_dir: setup::state_dir_of(host),
+        cluster: cluster.to_owned(),
+        accepted: wwid.map(str::to_owned),
     }
 }
 
@@ -298,6 +313,17 @@ pub(super) fn refusal(error: SetupError) -> Failure {
             Exit::Unsafe,
             message,
             "qctl disk list   (the disks of this host)",
+        ),
+        SetupError::MovedDisk(_) => Failure::new(
+            Exit::Unsafe,
+            message,
+            "name that disk by its link in /dev/disk/by-id, or restore the path to it; if all \
+             hosts have changed to the new disk, pass --wwid with its whole WWID",
+        ),
+        SetupError::Record { .. } => Failure::new(
+            Exit::CannotOpen,
+            message,
+            "make that file readable, or pass --wwid with the disk's whole WWID",
         ),
         SetupError::InUse(_) => Failure::new(
             Exit::Unsafe,

@@ -34,6 +34,7 @@ pub struct Builder {
     pub(super) log_bytes: u64,
     pub(super) advertised: Vec<u8>,
     pub(super) accepts_no_aptpl: bool,
+    pub(super) accepted_wwid: Option<String>,
     pub(super) shared_content: SharedContent,
     pub(super) health_timeout: Option<Duration>,
     pub(super) scheduling: Scheduling,
@@ -54,6 +55,7 @@ impl Builder {
             log_bytes: LOG_BYTES,
             advertised: Vec::new(),
             accepts_no_aptpl: false,
+            accepted_wwid: None,
             shared_content: SharedContent::Refused,
             health_timeout: None,
             scheduling: Scheduling::Ordinary,
@@ -156,6 +158,13 @@ impl Builder {
     /// a disk again, it refuses no other host's writes.
     pub fn accept_no_aptpl(mut self) -> Self {
         self.accepts_no_aptpl = true;
+        self
+    }
+
+    /// Accepts the disk with this WWID, although its name led to another when this host last
+    /// campaigned. Nodes on different disks do not exclude each other.
+    pub fn accept_wwid(mut self, wwid: impl Into<String>) -> Self {
+        self.accepted_wwid = Some(wwid.into());
         self
     }
 

@@ -8,7 +8,9 @@ use super::term::Message;
 use super::{Builder, Error, ErrorKind};
 use crate::arbiter::{Arbiter, ContendOptions, QuorumLog, Settings};
 use crate::internal::epoch_file::EpochFile;
-use crate::internal::setup::{self, ExpectedDisk, Guards, LocalUse, SessionLocks, SharedContent};
+use crate::internal::setup::{
+    self, ExpectedDisk, Guards, KnownDisks, LocalUse, SessionLocks, SharedContent,
+};
 use crate::log::ExpectedCluster;
 use crate::lun::{Lun, LunReader};
 use qlog::OpenError;
@@ -37,6 +39,7 @@ pub(super) struct Candidate {
     /// Whether the last attempt to lead gave the disk up because its replay was slow.
     pub(super) is_retrying_replay: AtomicBool,
     has_seen_log: AtomicBool,
+    known_disks: KnownDisks,
 }
 
 impl Candidate {
@@ -48,7 +51,12 @@ impl Candidate {
         config.policy.accept_no_aptpl = options.accepts_no_aptpl;
         // A session for arbitration would end that of a leader on this host.
         let mut disk = open(&options, Purpose::Verb)?;
-        guards(ExpectedDisk::Any)
+        let known_disks = KnownDisks {
+            state_dir: setup::state_dir_of(options.simulated_host.as_deref()),
+            cluster: label.clone(),
+            accepted: options.accepted_wwid.clone(),
+        };
+        guards(ExpectedDisk::Any, &known_disks)
             .check(&disk)
             .and_then(|()| options.shared_content.check(&mut disk))
             .map_err(Error::from_setup)?;
@@ -66,6 +74,7 @@ impl Candidate {
             is_retrying_replay: AtomicBool::new(false),
             has_seen_log: AtomicBool::new(epochs.highest().is_some()),
             epochs,
+            known_disks,
             label,
             options,
         };
@@ -127,8 +136,11 @@ impl Candidate {
     ) -> Result<(Arbiter, Lun, Contents), Error> {
         let transport = |purpose| open(&self.options, purpose);
         let sessions = self.lock_sessions()?;
-        let mut checked =
-            guards(self.expected_disk()).open(sessions, transport, Error::from_setup)?;
+        let mut checked = guards(self.expected_disk(), &self.known_disks).open(
+            sessions,
+            transport,
+            Error::from_setup,
+        )?;
         for remark in &checked.disk().remarks {
             self.events.emit(Level::Info, remark);
         }
@@ -213,9 +225,10 @@ impl Candidate {
     }
 }
 
-const fn guards(expected: ExpectedDisk<'_>) -> Guards<'_> {
+const fn guards<'a>(expected: ExpectedDisk<'a>, known_disks: &'a KnownDisks) -> Guards<'a> {
     Guards {
         expected,
+        known_disks: Some(known_disks),
         local_use: LocalUse::Refused { to_mount: None },
         // `Candidate::new` has searched this disk. Doing so for each term would delay a failover.
         shared_content: SharedContent::Unchecked,

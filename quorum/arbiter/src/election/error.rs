@@ -180,6 +180,13 @@ impl Error {
             SetupError::OtherDisk(_) | SetupError::OpenHangs(_) | SetupError::FlushHangs(_) => {
                 Self::unavailable(error)
             }
+            SetupError::MovedDisk(_) => Self::new(ErrorKind::InvalidInput, error).advise(
+                "name that disk; if all nodes have changed to the new one, see \
+                 `Builder::accept_wwid`",
+            ),
+            SetupError::Record { .. } => {
+                Self::new(ErrorKind::Host, error).advise("make that file readable")
+            }
             SetupError::Lock(error) => Self::from_start(error.into()),
             SetupError::SessionInUse(_) => Self::new(ErrorKind::InUse, error)
                 .advise("remove `?session=` from the URL, or choose another number"),

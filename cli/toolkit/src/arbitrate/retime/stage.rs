@@ -109,8 +109,11 @@ fn start(
     warned: &mut BTreeSet<String>,
     context: &Context,
 ) -> Result<Result<Contender, StartError>, Failure> {
+    let host = quorum_arbiter::host::host_files();
+    let known = setup::known_disks(&subject.name, args.consent.wwid.as_deref(), host.as_deref());
     let mut guards = Guards {
         expected: ExpectedDisk::UniqueName(&subject.unique_name),
+        known_disks: Some(&known),
         ..setup::guards(None)
     };
     if args.accept_shared_content {
@@ -124,7 +127,6 @@ fn start(
         };
         opening::open(&subject.disk.name, &context.global, &options)
     };
-    let host = quorum_arbiter::host::host_files();
     let sessions = match setup::preview(&subject.disk.name, context)? {
         Some(preview) => directories(&preview.disk, host.as_deref())
             .and_then(|(_, runtime_dir)| SessionLocks::take(&preview, &runtime_dir)),

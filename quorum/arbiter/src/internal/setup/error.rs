@@ -1,8 +1,10 @@
 //! The refusals of the guards.
 
+use super::MovedDisk;
 use crate::arbiter::LockError;
 use crate::internal::classify::Content;
 use scsi::disk::Usage;
+use std::path::PathBuf;
 
 /// Why this host must not contend for a disk.
 #[derive(Debug, thiserror::Error)]
@@ -10,6 +12,17 @@ pub enum SetupError {
     /// The name leads to another disk than the expected one.
     #[error("{0}")]
     OtherDisk(String),
+    /// The name leads to another disk than when this host last contended.
+    #[error("{0}")]
+    MovedDisk(Box<MovedDisk>),
+    /// The record of the disk's WWID cannot be read or written.
+    #[error("cannot use the record of this disk's WWID, {}: {source}", path.display())]
+    Record {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: std::io::Error,
+    },
     /// The disk is mounted, used as swap or part of a stacked device. Once this host is registered,
     /// nothing blocks their writes, even while another node owns the disk.
     #[error("not started, nothing was sent: {}", describe_usages(.0))]

@@ -36,12 +36,18 @@ pub fn directories(
     simulated_host: Option<&Path>,
 ) -> Result<(PathBuf, PathBuf), SetupError> {
     match simulated_host {
-        None => Ok((state_dir(), runtime_dir())),
+        None => Ok((state_dir_of(None), runtime_dir())),
         Some(dir) if disk.paths.iter().all(is_simulated) => {
-            Ok((dir.join("state"), dir.join("run")))
+            Ok((state_dir_of(Some(dir)), dir.join("run")))
         }
         Some(_) => Err(SetupError::NotSimulated),
     }
+}
+
+/// Returns the state directory, before [`directories`] can check a simulated host's disk.
+#[must_use]
+pub fn state_dir_of(simulated_host: Option<&Path>) -> PathBuf {
+    simulated_host.map_or_else(state_dir, |dir| dir.join("state"))
 }
 
 fn is_simulated(path: &scsi::disk::Path) -> bool {

@@ -15,6 +15,7 @@ mod drain;
 mod error;
 mod host_files;
 mod identity;
+mod known_disk;
 mod local_use;
 mod sessions;
 mod shared_content;
@@ -23,8 +24,9 @@ mod tests;
 mod writers;
 
 pub use error::SetupError;
-pub use host_files::{directories, settings};
+pub use host_files::{directories, settings, state_dir_of};
 pub use identity::{ExpectedDisk, WWID_CURE, name_in_files, no_wwid_warning, unique_name};
+pub use known_disk::{KnownDisks, MovedDisk};
 pub use local_use::LocalUse;
 pub use sessions::SessionLocks;
 pub use shared_content::SharedContent;
@@ -47,6 +49,8 @@ pub const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Guards<'a> {
     /// The disk that the name must lead to.
     pub expected: ExpectedDisk<'a>,
+    /// The disks that the name has led to before, unless the caller keeps its own record.
+    pub known_disks: Option<&'a KnownDisks>,
     /// Whether anything else on this host may use the disk.
     pub local_use: LocalUse<'a>,
     /// Whether the disk may belong to other cluster software.
@@ -81,8 +85,17 @@ impl<'a> Guards<'a> {
     /// # Errors
     /// See [`SetupError`].
     pub fn check(self, disk: &Disk) -> Result<(), SetupError> {
-        self.expected.check(disk)?;
+        self.check_identity(disk)?;
         self.local_use.check(disk)
+    }
+
+    /// Checks only that the name leads to the right disk.
+    ///
+    /// # Errors
+    /// See [`SetupError`].
+    pub fn check_identity(self, disk: &Disk) -> Result<(), SetupError> {
+        self.expected.check(disk)?;
+        self.known_disks.map_or(Ok(()), |known| known.check(disk))
     }
 }
 
@@ -100,16 +113,21 @@ impl CheckedDisk<'_> {
         &mut self.disk
     }
 
-    /// Flushes this host's old writes, as [`LocalUse`] demands. Also returns warnings for the user.
+    /// Flushes this host's old writes, as [`LocalUse`] demands, and remembers the disk. Also
+    /// returns warnings for the user.
     ///
     /// # Errors
     /// Fails if writes are still in flight.
     pub fn drain(self) -> Result<(ReadyDisk, Vec<String>), SetupError> {
         let disk = self.disk;
-        let (warnings, has_old_writes) = match self.guards.local_use {
+        let (mut warnings, has_old_writes) = match self.guards.local_use {
             LocalUse::Refused { .. } => (flush_writes(&disk)?, false),
             LocalUse::WhileHeld => (Vec::new(), stack_on(&disk).find_writer().is_some()),
         };
+        // A full state directory must not prevent a failover.
+        if let Some(Err(error)) = self.guards.known_disks.map(|known| known.remember(&disk)) {
+            warnings.push(error.to_string());
+        }
         let preparation = Preparation {
             has_old_writes,
             former_keys: Vec::new(),

@@ -10,6 +10,7 @@ use scsi::disk::{Disk, Options, Purpose, Usage, UsageKind};
 
 const UNUSED: Guards<'static> = Guards {
     expected: ExpectedDisk::Any,
+    known_disks: None,
     local_use: LocalUse::Refused { to_mount: None },
     shared_content: SharedContent::Refused,
 };

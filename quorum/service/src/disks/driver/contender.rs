@@ -508,6 +508,8 @@ impl Worker {
         }
         let guards = Guards {
             expected: expected_disk(self.wwid.as_deref()),
+            // The cluster's database and the node's seat record the disk.
+            known_disks: None,
             local_use: LocalUse::WhileHeld,
             // The content was checked before the cluster's log replaced it.
             shared_content: SharedContent::Unchecked,
