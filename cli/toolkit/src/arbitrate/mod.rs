@@ -156,6 +156,10 @@ pub(crate) struct Args {
     /// the owner has reserved the disk again
     #[arg(long)]
     accept_no_aptpl: bool,
+    /// Continue even if the disk has neither a LUN reset nor PREEMPT AND ABORT. An earlier owner's
+    /// queued write can then overwrite this node's data
+    #[arg(long)]
+    accept_no_barrier: bool,
     /// Remove the registrations of another cluster, and take its disk unless qctl defends it
     #[arg(long)]
     evict_foreign: bool,

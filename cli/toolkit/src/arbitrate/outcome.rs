@@ -236,6 +236,12 @@ pub(super) fn refusal_error(disk: &str, refused: &Refused) -> Failure {
             "enable APTPL on the target, or pass --accept-no-aptpl; without APTPL, a power \
                  loss opens the disk to all hosts until the owner reserves it again",
         ),
+        Refused::NoBarrier => Failure::new(
+            Exit::Unsupported,
+            message,
+            "use another disk, or omit --no-abort if you have passed it; with \
+             --accept-no-barrier, an old write can overwrite the new owner's data",
+        ),
         Refused::Unsupported(_) => Failure::new(
             Exit::Unsupported,
             message,

@@ -382,6 +382,7 @@ fn policy(args: &Args) -> Policy {
         no_preempt: args.no_preempt,
         no_abort: args.no_abort,
         accept_no_aptpl: args.accept_no_aptpl,
+        accept_no_barrier: args.accept_no_barrier,
         evict_foreign: args.evict_foreign,
         eviction_wait: Duration::ZERO,
         others_are_down: false,

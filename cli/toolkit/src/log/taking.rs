@@ -40,6 +40,9 @@ pub(crate) struct Taking {
     /// Continue even if the target loses reservations on power loss
     #[arg(long)]
     pub(crate) accept_no_aptpl: bool,
+    /// Continue even if the disk has neither a LUN reset nor PREEMPT AND ABORT
+    #[arg(long)]
+    pub(crate) accept_no_barrier: bool,
     /// Take the disk even if it has the signature of other cluster software
     #[arg(long)]
     pub(crate) accept_shared_content: bool,

@@ -112,6 +112,11 @@ pub(super) const QUORUM_DISK_AGENT_XML: &str = r#"<?xml version="1.0"?>
 <shortdesc lang="en">Accept a disk without APTPL</shortdesc>
 <content type="boolean" default="false"/>
 </parameter>
+<parameter name="accept_no_barrier" unique="0" required="0">
+<longdesc lang="en">Use a disk that has neither a LUN reset nor PREEMPT AND ABORT. A queued write of an earlier owner can then overwrite the new owner's data.</longdesc>
+<shortdesc lang="en">Accept a disk without a barrier</shortdesc>
+<content type="boolean" default="false"/>
+</parameter>
 <parameter name="accept_shared_content" unique="0" required="0">
 <longdesc lang="en">Take the disk even if it has the signature of SBD, sanlock, OCFS2, GFS2, VMFS or Oracle ASM. Any host that still uses it is locked out.</longdesc>
 <shortdesc lang="en">Accept the content of other cluster software</shortdesc>

@@ -29,8 +29,9 @@ const OCF_ERR_CONFIGURED: Exit = Exit::Command(6);
 const OCF_NOT_RUNNING: Exit = Exit::Command(7);
 
 /// The boolean parameters, each with the option of `qctl arbitrate` that it sets.
-const SWITCHES: [(&str, &str); 2] = [
+const SWITCHES: [(&str, &str); 3] = [
     ("accept_no_aptpl", "--accept-no-aptpl"),
+    ("accept_no_barrier", "--accept-no-barrier"),
     ("accept_shared_content", "--accept-shared-content"),
 ];
 

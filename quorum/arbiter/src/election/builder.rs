@@ -34,6 +34,7 @@ pub struct Builder {
     pub(super) log_bytes: u64,
     pub(super) advertised: Vec<u8>,
     pub(super) accepts_no_aptpl: bool,
+    pub(super) accepts_no_barrier: bool,
     pub(super) accepted_wwid: Option<String>,
     pub(super) shared_content: SharedContent,
     pub(super) health_timeout: Option<Duration>,
@@ -55,6 +56,7 @@ impl Builder {
             log_bytes: LOG_BYTES,
             advertised: Vec::new(),
             accepts_no_aptpl: false,
+            accepts_no_barrier: false,
             accepted_wwid: None,
             shared_content: SharedContent::Refused,
             health_timeout: None,
@@ -158,6 +160,13 @@ impl Builder {
     /// a disk again, it refuses no other host's writes.
     pub fn accept_no_aptpl(mut self) -> Self {
         self.accepts_no_aptpl = true;
+        self
+    }
+
+    /// Accepts a disk that has neither a LUN reset nor PREEMPT AND ABORT. A write that it has
+    /// queued for an earlier leader can then land during a later term.
+    pub fn accept_no_barrier(mut self) -> Self {
+        self.accepts_no_barrier = true;
         self
     }
 

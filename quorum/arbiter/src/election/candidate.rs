@@ -49,6 +49,7 @@ impl Candidate {
         let mut config = Config::new(Mode::Persistent, &label, node, times);
         config.policy.wait = true;
         config.policy.accept_no_aptpl = options.accepts_no_aptpl;
+        config.policy.accept_no_barrier = options.accepts_no_barrier;
         // A session for arbitration would end that of a leader on this host.
         let mut disk = open(&options, Purpose::Verb)?;
         let known_disks = KnownDisks {

@@ -224,6 +224,7 @@ impl Error {
             ),
             Refused::OtherProtocol => (ErrorKind::InUse, "find their owner with `qctl disk show`"),
             Refused::NoAptpl => (ErrorKind::Unsupported, "see `Builder::accept_no_aptpl`"),
+            Refused::NoBarrier => (ErrorKind::Unsupported, "see `Builder::accept_no_barrier`"),
             Refused::Unsupported(_) => (ErrorKind::Unsupported, "run `qctl disk check`"),
             Refused::DuplicateNode { .. } => (
                 ErrorKind::InvalidInput,

@@ -9,6 +9,9 @@
 //! | missing or failing | PREEMPT AND ABORT | the abort |
 //! | missing or failing | PREEMPT | none: the win is abandoned |
 //! | missing or failing | RESERVE, or it was already held | only the settle time |
+//!
+//! The last row requires a disk that has PREEMPT AND ABORT, so that the next takeover has a barrier
+//! and the last one has had it.
 
 use super::BarrierKind;
 use scsi::internal::admission::arbitration_type;
@@ -19,6 +22,9 @@ const RESET_TRIES_MAX: u32 = 3;
 
 /// The sense key of a target port or disk that is currently unavailable.
 pub(super) const SENSE_KEY_NOT_READY: u8 = 2;
+
+/// The additional sense code INVALID FIELD IN PARAMETER LIST.
+const ASC_BAD_PARAMETER: u8 = 0x26;
 
 /// What a host knows about its nexuses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -60,6 +66,13 @@ pub fn tries_abort(can: &Capabilities, is_allowed: bool) -> bool {
 pub const fn refuses_abort(answer: &Answer) -> bool {
     matches!(answer, Answer::Unsupported)
         || matches!(answer, Answer::Refused(Refusal::Sense(why)) if why.key != SENSE_KEY_NOT_READY)
+}
+
+/// Returns whether this answer to PREEMPT AND ABORT of an unused key shows that the disk has the
+/// command. The standard's answer is a conflict, but any objection to the key itself will do.
+pub(super) const fn knows_abort(answer: &Answer) -> bool {
+    matches!(answer, Answer::Done(_) | Answer::Conflict { .. })
+        || matches!(answer, Answer::Refused(Refusal::Sense(why)) if why.asc == ASC_BAD_PARAMETER)
 }
 
 /// How a node obtained the reservation.

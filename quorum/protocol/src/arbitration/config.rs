@@ -26,6 +26,8 @@ pub struct Policy {
     pub no_abort: bool,
     /// Continue even if the target does not persist reservations through power loss.
     pub accept_no_aptpl: bool,
+    /// Continue even if neither a reset nor an abort can end an earlier owner's queued writes.
+    pub accept_no_barrier: bool,
     /// Take a disk although keys of another cluster are registered on it, and remove them.
     pub evict_foreign: bool,
     /// The least challenge wait before an eviction. A foreign owner with slower times needs that

@@ -18,6 +18,9 @@ pub enum Refused {
     /// A power loss would clear the reservation: PTPL_A was 0 after REGISTER or while this node was
     /// winning the disk.
     NoAptpl,
+    /// Neither a LUN reset nor PREEMPT AND ABORT works, so an earlier owner's queued writes could
+    /// land during this node's term.
+    NoBarrier,
     /// The disk lacks the named feature, which the mode requires.
     Unsupported(String),
     /// The disk is under an SPC-2 reservation while the mode is persistent, or the reverse.

@@ -22,6 +22,10 @@ impl fmt::Display for Refused {
             Self::NoAptpl => f.write_str(
                 "the target does not keep reservations through a power loss (PTPL_A reads 0)",
             ),
+            Self::NoBarrier => f.write_str(
+                "the disk has no barrier: neither a LUN reset nor PREEMPT AND ABORT can end the \
+                 queued writes of an earlier owner",
+            ),
             Self::Unsupported(what) => write!(
                 f,
                 "the disk lacks a feature that this mode requires: {what}"

@@ -330,6 +330,7 @@ pub fn config(command: &Command, guards: Guards) -> Result<(Config, Vec<Argument
                 "no-preempt" => policy.no_preempt = true,
                 "no-abort" => policy.no_abort = true,
                 "accept-no-aptpl" => policy.accept_no_aptpl = true,
+                "accept-no-barrier" => policy.accept_no_barrier = true,
                 "evict-foreign" => policy.evict_foreign = true,
                 "others-are-down" => policy.others_are_down = true,
                 "log" => policy.has_log = true,

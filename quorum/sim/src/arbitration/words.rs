@@ -257,6 +257,7 @@ fn refused_word(refused: &Refused) -> String {
             )
         }
         Refused::NoAptpl => "power loss would open the disk".into(),
+        Refused::NoBarrier => "the disk has no barrier".into(),
         Refused::Unsupported(what) => format!("the disk does not have: {what}"),
         Refused::OtherProtocol => "the other protocol is in use".into(),
         Refused::NoPath(why) => format!("no path: {why}"),

@@ -172,6 +172,7 @@ impl World {
         config.paths = paths.count();
         config.policy.wait = true;
         config.policy.has_log = true;
+        config.policy.accept_no_barrier = true;
         config.policy.accept_no_aptpl = self.disks[disk].lacks_aptpl;
         Setup {
             config,

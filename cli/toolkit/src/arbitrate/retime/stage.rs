@@ -68,6 +68,7 @@ pub(super) fn run(
     config.policy = Policy {
         no_abort: args.no_abort,
         accept_no_aptpl: args.accept_no_aptpl,
+        accept_no_barrier: args.accept_no_barrier,
         ..Policy::default()
     };
     let give_up_at = now() + LOCK_TIMEOUT;

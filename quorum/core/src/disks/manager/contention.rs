@@ -208,6 +208,7 @@ fn refusal_reason(refused: &Refused) -> String {
                 .to_owned()
         }
         Refused::NoAptpl => "the disk would lose its reservation in a power loss".to_owned(),
+        Refused::NoBarrier => "the disk cannot end an earlier owner's writes".to_owned(),
         Refused::Unsupported(feature) => format!("the disk lacks a required feature ({feature})"),
         Refused::OtherProtocol => {
             "the disk has the other kind of reservation (SCSI-2 versus persistent)".to_owned()

@@ -683,8 +683,9 @@ impl Persistent {
             Answer::Conflict { .. } | Answer::Attention(_) if !too_often => self.read_state(),
             _ if abort && refuses_abort(answer) => {
                 self.abort_refused = true;
-                if self.capabilities.resets.lun == Support::No {
-                    self.refuse(Refused::Unsupported(verb.name().into()));
+                let is_accepted = self.dispatch.config.policy.accept_no_barrier;
+                if self.capabilities.resets.lun == Support::No && !is_accepted {
+                    self.refuse(Refused::NoBarrier);
                 } else {
                     self.read_state();
                 }

@@ -90,10 +90,9 @@ impl Persistent {
         if !has_type(capabilities, kind) {
             return Some(Refused::Unsupported(format!("type {}", kind.full_name())));
         }
-        if !self.uses_abort() && capabilities.resets.lun == Support::No {
-            return Some(Refused::Unsupported(
-                "a barrier (PREEMPT AND ABORT or LUN RESET)".into(),
-            ));
+        if !self.uses_abort() && capabilities.resets.lun == Support::No && !policy.accept_no_barrier
+        {
+            return Some(Refused::NoBarrier);
         }
         let persists = capabilities.aptpl_capable != Support::No || policy.accept_no_aptpl;
         if !persists && self.dispatch.is_enabled(Guard::AptplCapable) {

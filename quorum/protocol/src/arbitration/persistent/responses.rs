@@ -3,6 +3,7 @@
 
 use super::super::choice::SENSE_KEY_NOT_READY;
 use super::leave::AfterLeaving;
+use super::win::tests_abort;
 use super::{CommandId, Event, Instant, PathId, Persistent, Phase, Refused, failure_text};
 use scsi::internal::transient::sense_of;
 use scsi::reservation::{
@@ -22,7 +23,7 @@ impl Persistent {
         if let Answer::Attention(attention) = &exchange.answer {
             self.note_attention(sent.path, *attention);
         }
-        if !self.swaps_canary(&sent.verb) {
+        if !self.swaps_canary(&sent.verb) && !tests_abort(&sent.verb) {
             self.paths
                 .update_possible_keys(sent.path, &sent.verb, &exchange.answer);
         }

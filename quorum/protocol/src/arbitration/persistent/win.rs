@@ -31,8 +31,10 @@
 //!   abandoned. After a RESERVE, or if the nexus was already the holder, only the settle time
 //!   protects the log. This is reported, and the log may be read only after that time. Even then,
 //!   `Held` is emitted only after the win has been checked again.
+//! * Such a win first sends PREEMPT AND ABORT for an unused key, and is abandoned if the disk lacks
+//!   that command too. Otherwise a restart would undo the refusal of a win by plain PREEMPT.
 
-use super::super::choice::{AfterReset, TakeMethod, refuses_abort};
+use super::super::choice::{AfterReset, TakeMethod, knows_abort, refuses_abort};
 use super::super::guards::Guard;
 use super::super::term::{PreviousOwner, Term, is_stale};
 use super::super::{BarrierKind, Succession};
@@ -54,6 +56,13 @@ const READS_MAX: u32 = 32;
 /// A disk that keeps a supposedly removed key this many times in a row is considered unable to
 /// remove keys.
 const IGNORED_REMOVALS_MAX: u32 = 3;
+/// "QCTLABRT": a key that no host registers.
+const UNUSED_KEY: Option<Key> = Key::new(0x5143_544c_4142_5254);
+
+/// Returns whether this command only tests for PREEMPT AND ABORT, and so expects a conflict.
+pub(super) fn tests_abort(verb: &Verb) -> bool {
+    matches!(verb, Verb::Preempt { victim, .. } if *victim == UNUSED_KEY)
+}
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Win {
@@ -61,6 +70,8 @@ pub(super) struct Win {
     method: TakeMethod,
     barrier: Barrier,
     barrier_tries: u32,
+    /// Whether the disk has shown that it has PREEMPT AND ABORT.
+    has_abort: bool,
     /// The generation that the first state must have, if the barrier was sent before reading one.
     expected_generation: Option<u32>,
     /// Whether no barrier could be sent against the previous owner's writes, so that only the
@@ -106,6 +117,7 @@ impl Win {
             method,
             barrier: Barrier::Due,
             barrier_tries: 0,
+            has_abort: false,
             expected_generation: None,
             settle_only: false,
             settled: false,
@@ -455,19 +467,65 @@ impl Persistent {
 
     /// Falls back to another barrier when a LUN reset cannot be sent.
     fn use_fallback_barrier(&mut self) {
+        let is_accepted = self.dispatch.config.policy.accept_no_barrier;
         let Phase::Win(win) = &mut self.phase else {
             return;
         };
         let Some(barrier) = win.method.barrier_without_reset(&self.capabilities) else {
-            self.refuse(Refused::Unsupported(
-                "LUN RESET, required as a barrier after PREEMPT without abort".into(),
-            ));
+            if is_accepted {
+                // The reset may have failed only for a moment, so try as a restart would.
+                (win.method, win.barrier_tries) = (TakeMethod::FoundHolding, 0);
+                self.read_state();
+            } else {
+                self.refuse(Refused::NoBarrier);
+            }
             return;
         };
+        // NVMe always has the command, and a power loss has ended all queued writes.
+        let needs_no_test = self.capabilities.host_registration || win.retake.is_some();
+        if barrier == BarrierKind::SettleOnly && !(win.has_abort || needs_no_test || is_accepted) {
+            let key = win.key;
+            self.test_abort(key);
+            return;
+        }
         win.barrier = Barrier::Done;
         win.settle_only = barrier == BarrierKind::SettleOnly;
         self.dispatch.emit(Event::Barrier(barrier));
         self.read_after_barrier();
+    }
+
+    /// Sends a PREEMPT AND ABORT that removes nothing, to see whether the disk has the command.
+    fn test_abort(&mut self, key: Key) {
+        if !self.uses_abort() {
+            self.refuse(Refused::NoBarrier);
+            return;
+        }
+        let is_free = |path| !self.dispatch.is_busy(path);
+        let Some(path) = self.paths.best_for_change(key, is_free) else {
+            self.retry_later_with_reason("no registered path is free");
+            return;
+        };
+        let verb = Verb::Preempt {
+            key,
+            victim: UNUSED_KEY,
+            kind: self.kind,
+            abort: true,
+        };
+        self.send(path, verb);
+    }
+
+    fn on_abort_test_response(&mut self, answer: &Answer) {
+        let Phase::Win(win) = &mut self.phase else {
+            return;
+        };
+        if knows_abort(answer) {
+            win.has_abort = true;
+            self.use_fallback_barrier();
+        } else if refuses_abort(answer) {
+            self.refuse(Refused::NoBarrier);
+        } else {
+            self.retry_later(answer);
+        }
     }
 
     /// Sends the first read after the barrier. If PTPL_A is needed it is read first, which saves a
@@ -502,6 +560,10 @@ impl Persistent {
     pub(super) fn on_win_response(&mut self, path: PathId, verb: &Verb, answer: &Answer) {
         if let Verb::Reset { .. } = verb {
             self.on_barrier_response(answer);
+            return;
+        }
+        if tests_abort(verb) {
+            self.on_abort_test_response(answer);
             return;
         }
         let Phase::Win(win) = &self.phase else {

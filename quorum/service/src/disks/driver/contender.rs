@@ -575,6 +575,8 @@ impl Worker {
         // The cluster's own rules keep mixed times safe, so the tag must not check them.
         config.cluster = ClusterTag::from_bits(tag.bits());
         config.policy.wait = true;
+        // The admission of a new disk decides this. A refusal here would stop running groups.
+        config.policy.accept_no_barrier = true;
         Settings {
             config,
             wwid: name_in_files(disk, &seat.runtime_dir),
