@@ -502,6 +502,26 @@ fn suspended_owner_loses_its_command_before_takeover_and_exits_106() {
 }
 
 #[test]
+fn a_command_that_hands_its_work_to_a_daemon_is_refused() {
+    retry_if_late(|| {
+        let world = World::new();
+        let (docker, wrapper) = (world.file("docker"), world.file("wrapper"));
+        test_support::write_script(&docker, "#!/bin/sh\nexit 7\n");
+        test_support::write_script(&wrapper, "#!/bin/sh\nexit 7\nsystemctl start db\n");
+        let (docker, wrapper) = (docker.to_str().unwrap(), wrapper.to_str().unwrap());
+        for (command, daemon) in [
+            (&[docker, "run", "db"][..], "dockerd"),
+            (&[wrapper], "systemd"),
+        ] {
+            let (code, printed) = world.start(1, &["--again"], command).wait_for_exit();
+            assert!(code == Some(107) && printed.contains(daemon), "{printed}");
+            let mut accepted = world.start(1, &["--accept-unfenced-command"], command);
+            assert_eq!(accepted.wait_for_exit().0, Some(7));
+        }
+    });
+}
+
+#[test]
 fn a_command_that_cannot_be_started_gives_the_disk_back() {
     retry_if_late(|| {
         let world = World::new();

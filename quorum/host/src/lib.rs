@@ -5,6 +5,7 @@
 pub mod btrfs;
 pub mod conflict;
 pub mod content;
+pub mod delegation;
 pub mod driver;
 pub mod in_use;
 pub mod mount_calls;

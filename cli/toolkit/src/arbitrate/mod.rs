@@ -212,6 +212,10 @@ pub(crate) struct Args {
     /// Serve Prometheus metrics on this address and port, or on this local port
     #[arg(long, value_name = "ADDRESS")]
     metrics: Option<metrics::Address>,
+    /// Run CMD even if it hands its work to a daemon, as `docker run` and `systemctl start` do.
+    /// That work keeps running while another node takes over
+    #[arg(long, requires = "command")]
+    accept_unfenced_command: bool,
     /// Run this command while this node owns the disk
     #[arg(last = true, value_name = "CMD")]
     command: Vec<OsString>,
@@ -220,6 +224,9 @@ pub(crate) struct Args {
 impl Args {
     /// Validates the command line before the disk is touched.
     fn validate(&self) -> Result<(), Failure> {
+        if !self.accept_unfenced_command {
+            program::reject_delegation(&self.command)?;
+        }
         // The program may be on the file system of --mount, which is not mounted yet.
         if self.mount.is_some() {
             return program::reject_empty_command(&self.command);

@@ -3,6 +3,7 @@
 
 use super::exit::{Exit, Failure};
 use nix::unistd::{AccessFlags, access};
+use quorum_host::delegation::Search;
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
@@ -49,6 +50,25 @@ pub(crate) fn check_program_runnable(command: &[OsString]) -> Result<(), Failure
             "use the full path; PATH here may differ from your shell's",
         )),
     }
+}
+
+/// Refuses a command whose work would run in a daemon, out of reach of a stop or a freeze.
+pub(crate) fn reject_delegation(command: &[OsString]) -> Result<(), Failure> {
+    let words = Vec::from_iter(command.iter().map(|word| word.display().to_string()));
+    let directory = std::env::current_dir().unwrap_or_default();
+    let Some(delegation) = Search::on_this_node(directory.to_str()).command(&words) else {
+        return Ok(());
+    };
+    Err(Failure::new(
+        Exit::Unsafe,
+        format!(
+            "not started: {} would run the command's work, and keep it running while another \
+             host takes over",
+            delegation.by
+        ),
+        "run the server itself in the foreground, or a container with `podman run --rm \
+         --cgroups=disabled IMAGE`; if it may run on two hosts, pass --accept-unfenced-command",
+    ))
 }
 
 #[derive(PartialEq, Eq, Debug)]

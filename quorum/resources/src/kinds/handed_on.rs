@@ -6,66 +6,21 @@
 //! Existing resources keep running, and `status` warns about them. Some agents are accepted with
 //! the right fencing method; see `TypeFacts::is_allowed_by`.
 
-mod search;
-mod shell;
-mod tools;
-
-pub(super) use search::Search;
+pub use quorum_host::delegation::Delegation;
+pub(super) use quorum_host::delegation::Search;
 
 use super::{COMMAND, argv, ocf, unit};
+use quorum_host::delegation::{
+    CONTAINER_ADVICE, OWN_UNIT_ADVICE, VIRTUAL_MACHINE_ADVICE, own_unit_advice,
+};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::path::{Path, PathBuf};
 
 crate::compat::aliases!(kinds::handed_on);
 
-/// Work that a resource delegates to a daemon or subsystem, where the cluster would be unable to
-/// stop it in time.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub struct Delegation {
-    /// The daemon or subsystem that does the work.
-    pub by: String,
-    /// The suggested alternative.
-    pub instead: String,
-}
-
-impl Delegation {
-    fn new(by: &str, instead: &str) -> Self {
-        Self {
-            by: by.to_owned(),
-            instead: instead.to_owned(),
-        }
-    }
-
-    /// Returns the reason for rejecting a new resource.
-    #[must_use]
-    pub fn why(&self) -> String {
-        format!(
-            "{} would run the workload and keep it running after the node loses its lease",
-            self.by
-        )
-    }
-}
-
-impl fmt::Display for Delegation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { by, instead } = self;
-        write!(
-            f,
-            "{by} runs the workload and keeps it running after the node loses its lease; instead, {instead}"
-        )
-    }
-}
-
-const CONTAINER_ADVICE: &str =
-    "run each container in the foreground, as a command: podman run --rm --cgroups=disabled IMAGE";
-const VIRTUAL_MACHINE_ADVICE: &str =
-    "let the cluster run the virtual machine: qctl group create NAME --vm FILE";
 const FILE_SERVER_ADVICE: &str =
     "give the group its own server with --nfs DIRECTORY:CLIENTS, or use --service nfs-ganesha";
 const DISK_SERVER_ADVICE: &str = "run a user-space server as a command: qctl target serve";
-const OWN_UNIT_ADVICE: &str = "manage that service instead, with --service NAME";
 const DATABASE_ADVICE: &str =
     "manage the database directly, with --service NAME or with its own agent, such as oracle";
 const SAMBA_ADVICE: &str = "make the whole server the resource: --service smbd";
@@ -127,10 +82,6 @@ const DELEGATING_UNITS: &[(&[&str], &str, &str)] = &[
         DISK_SERVER_ADVICE,
     ),
 ];
-
-fn own_unit_advice(name: &str) -> String {
-    OWN_UNIT_ADVICE.replace("NAME", name)
-}
 
 /// Detects from the settings alone whether a resource delegates its work to a daemon.
 #[must_use]

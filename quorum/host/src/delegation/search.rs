@@ -5,7 +5,7 @@
 
 use super::tools::{detect_engine, detect_systemd, is_among};
 use super::{Delegation, shell};
-use crate::kinds::subprocess::SEARCH_PATH;
+use crate::tools::SEARCH_PATH;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Read;
@@ -58,8 +58,8 @@ struct Origin<'a> {
 }
 
 /// The state of one search. By default it reads no files.
-#[derive(Default)]
-pub(crate) struct Search {
+#[derive(Debug, Default)]
+pub struct Search {
     /// The working directory, if files may be read.
     directory: Option<PathBuf>,
     /// The service whose commands are searched. Its script may start the service itself.
@@ -71,14 +71,17 @@ pub(crate) struct Search {
 
 impl Search {
     /// Creates a search that reads this node's scripts.
-    pub(crate) fn on_this_node(directory: Option<&str>) -> Self {
+    #[must_use]
+    pub fn on_this_node(directory: Option<&str>) -> Self {
         Self {
             directory: Some(Path::new("/").join(directory.unwrap_or_default())),
             ..Self::default()
         }
     }
 
-    pub(crate) fn of_service(self, service: &str) -> Self {
+    /// Lets the commands start this service, whose own they are.
+    #[must_use]
+    pub fn of_service(self, service: &str) -> Self {
         Self {
             service: service.trim_end_matches(".service").to_owned(),
             ..self
@@ -86,7 +89,7 @@ impl Search {
     }
 
     /// Searches a command, and those of its arguments that may be shell code.
-    pub(crate) fn command(&mut self, argv: &[String]) -> Option<Delegation> {
+    pub fn command(&mut self, argv: &[String]) -> Option<Delegation> {
         let origin = Origin::default();
         let mut code = argv.iter().filter(|word| word.contains(' '));
         self.words(argv, origin)
@@ -94,7 +97,7 @@ impl Search {
     }
 
     /// Searches a command that only prepares a service, and so may start other units.
-    pub(crate) fn preparation(&mut self, argv: &[String]) -> Option<Delegation> {
+    pub fn preparation(&mut self, argv: &[String]) -> Option<Delegation> {
         self.words(
             argv,
             Origin {
@@ -105,7 +108,7 @@ impl Search {
     }
 
     /// Searches an agent, or the program of a third-party type.
-    pub(super) fn agent(&mut self, path: &Path) -> Option<Delegation> {
+    pub fn agent(&mut self, path: &Path) -> Option<Delegation> {
         self.code(
             &read_script(path, false)?,
             Origin {
@@ -240,7 +243,7 @@ impl Search {
     }
 
     /// Records `word` if it has the form `NAME=VALUE`, and returns whether it has.
-    pub(crate) fn assign(&mut self, word: &str) -> bool {
+    pub fn assign(&mut self, word: &str) -> bool {
         let Some((name, value)) = word
             .split_once('=')
             .filter(|(name, _)| name.chars().all(is_in_name))
