@@ -335,6 +335,11 @@ pub(super) fn refusal(error: SetupError) -> Failure {
             ),
         ),
         SetupError::HiddenMount(_) => Failure::new(Exit::Unsafe, message, still_in_use_hint()),
+        SetupError::OpenForWriting(_) => Failure::new(
+            Exit::Unsafe,
+            message,
+            "end that process, and let qctl start it as the command after --",
+        ),
         SetupError::OpenHangs(_) | SetupError::FlushHangs(_) => Failure::new(
             Exit::TimedOut,
             message,

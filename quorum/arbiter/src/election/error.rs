@@ -171,7 +171,7 @@ impl Error {
         match error {
             SetupError::SharedContent(_) => Self::new(ErrorKind::InUse, error)
                 .advise("use another disk, or see `Builder::accept_shared_content`"),
-            SetupError::InUse(_) | SetupError::HiddenMount(_) => {
+            SetupError::InUse(_) | SetupError::HiddenMount(_) | SetupError::OpenForWriting(_) => {
                 Self::new(ErrorKind::InUse, error).advise("use a disk that nothing else uses")
             }
             SetupError::Attached(_) => {

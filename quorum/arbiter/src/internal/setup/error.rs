@@ -31,6 +31,9 @@ pub enum SetupError {
     /// one in a container. Registering would let its dirty pages through.
     #[error("not started, nothing was sent: {0}")]
     HiddenMount(String),
+    /// Another process has a block device of this disk open for writing.
+    #[error("not started, nothing was sent: {0}, and could overwrite another owner's data")]
+    OpenForWriting(String),
     /// A block device of this disk does not open.
     #[error("not started, nothing was sent: timed out opening a block device of {0}")]
     OpenHangs(String),

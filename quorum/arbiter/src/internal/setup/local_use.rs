@@ -1,6 +1,6 @@
 //! Checks what else on this host may write to a disk.
 
-use super::{DeviceStack, OPEN_TIMEOUT, SetupError, within};
+use super::{DeviceStack, OPEN_TIMEOUT, SetupError, open_files, within};
 use quorum_host::in_use;
 use scsi::disk::Disk;
 use std::path::{Path, PathBuf};
@@ -40,7 +40,13 @@ fn refuse_if_used(disk: &Disk, to_mount: Option<&Path>) -> Result<(), SetupError
     if !disk.attached.is_empty() {
         return Err(SetupError::Attached(disk.attached.clone()));
     }
-    Ok(())
+    let stack = DeviceStack::on(disk.paths.iter().map(|path| path.name.as_str()));
+    let nodes = Vec::from_iter(stack.nodes());
+    match within(OPEN_TIMEOUT, move || open_files::find_writer(&nodes)) {
+        Some(None) => Ok(()),
+        Some(Some(writer)) => Err(SetupError::OpenForWriting(writer)),
+        None => Err(SetupError::OpenHangs(disk.name.clone())),
+    }
 }
 
 /// Checks only the paths that will be registered, because the disk rejects writes on the others.

@@ -17,6 +17,7 @@ mod host_files;
 mod identity;
 mod known_disk;
 mod local_use;
+mod open_files;
 mod sessions;
 mod shared_content;
 #[cfg(test)]
