@@ -1,4 +1,5 @@
-//! SCSI-2 is used only on request, and GOOD from RESERVE counts only if a second nexus is refused.
+//! A reservation must exclude other hosts. SCSI-2 is used only on request, and GOOD from its
+//! RESERVE counts only if a second nexus is refused.
 
 use super::world::World;
 use crate::lateness::retry_if_late;
@@ -50,4 +51,17 @@ fn one_admitted_probe_or_a_failing_probe_only_delays_the_owner() {
             assert_eq!(printed.contains("it is not proven"), warns, "{printed}");
         });
     }
+}
+
+#[test]
+fn a_standby_refuses_a_disk_that_takes_its_writes() {
+    retry_if_late(|| {
+        let world = World::new();
+        let mut owner = world.start(1, &[], &[]);
+        owner.until("owner");
+        let options = ["--again", "--fault=WRITE: lie; opcode 89: lie"];
+        let (code, printed) = world.start(2, &options, &["true"]).wait_for_exit();
+        assert_eq!(code, Some(9), "{printed}");
+        assert!(printed.contains("accepts this host's writes"), "{printed}");
+    });
 }

@@ -14,7 +14,7 @@ use crate::common::output::print_warning;
 use quorum_arbiter::arbiter::{Settings, WatchdogOptions};
 use quorum_arbiter::internal::advice::unmount_caution;
 use quorum_arbiter::internal::epoch_file::EpochFile;
-use quorum_arbiter::internal::exclusion::PendingProof;
+use quorum_arbiter::internal::exclusion::{PendingProof, WITNESS_ADVICE};
 use quorum_arbiter::internal::setup::{
     self, ExpectedDisk, Guards, KnownDisks, LocalUse, OPEN_TIMEOUT, ReadyDisk, SessionLocks,
     SetupError, SharedContent,
@@ -132,13 +132,15 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
         }
     };
     super::log_placement::check(args, disk, simulated_host_dir(args).is_some())?;
+    let mut config = Config::new(mode, &args.cluster, node, times);
+    ready.check_enforcement(&config).map_err(refusal)?;
+    let disk = ready.disk();
     let log = args
         .log
         .as_ref()
         .map(|place| LogAccess::new(place, disk, &args.cluster, node.0, times))
         .transpose()?;
     let count = u16::try_from(disk.paths.len()).map_err(|_| too_many_paths_error(disk))?;
-    let mut config = Config::new(mode, &args.cluster, node, times);
     config.paths = count;
     config.policy = policy(args);
     super::eviction::plan(args, disk, &mut config)?;
@@ -360,6 +362,7 @@ pub(super) fn refusal(error: SetupError) -> Failure {
             "choose another disk; if no host uses this content any more, pass \
              --accept-shared-content",
         ),
+        SetupError::NotEnforced(_) => Failure::new(Exit::Unsupported, message, WITNESS_ADVICE),
         SetupError::Lock(error) => failure_from_start_error(&error.into()),
         SetupError::SessionInUse(_) => Failure::new(
             Exit::Conflict,

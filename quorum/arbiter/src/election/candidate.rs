@@ -149,6 +149,7 @@ impl Candidate {
         for warning in warnings {
             self.events.emit(Level::Warning, warning);
         }
+        (ready.check_enforcement(&self.settings.config)).map_err(Error::from_setup)?;
         let lun = lun_of(ready.disk(), self.times().command_bound)?;
         let contents = self.check_contents(&lun)?;
         let contend = ContendOptions {

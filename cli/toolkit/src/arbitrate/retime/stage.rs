@@ -150,6 +150,7 @@ fn start(
         }
     }
     let (mut ready, warnings) = checked.drain().map_err(setup::refusal)?;
+    ready.check_enforcement(config).map_err(setup::refusal)?;
     ready.succeed(stage.former_keys.clone());
     let disk = ready.disk();
     for warning in disk.remarks.iter().chain(&warnings) {

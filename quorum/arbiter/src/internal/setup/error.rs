@@ -54,6 +54,12 @@ pub enum SetupError {
          write at once; reserving it would lock them out"
     )]
     SharedContent(Content),
+    /// The disk has executed a write of this host although another node holds it.
+    #[error(
+        "not started: {0} accepts this host's writes although another node has reserved it, so it \
+         cannot fence a failed owner"
+    )]
+    NotEnforced(String),
     /// The lock of a nexus was not taken.
     #[error(transparent)]
     Lock(#[from] LockError),

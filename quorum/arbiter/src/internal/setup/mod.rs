@@ -12,6 +12,7 @@
 //! reserved before the last step.
 
 mod drain;
+mod enforcement;
 mod error;
 mod host_files;
 mod identity;
@@ -37,6 +38,7 @@ use super::threads;
 use crate::arbiter::internal::{Preparation, start_on_disk};
 use crate::arbiter::{Arbiter, ContendOptions, QuorumLog, Settings, StartError};
 use crate::lun::Lun;
+use quorum_protocol::arbitration::Config;
 use scsi::disk::{Disk, Purpose};
 use scsi::reservation::Key;
 use std::sync::mpsc::channel;
@@ -150,6 +152,15 @@ impl ReadyDisk {
     /// Returns the disk, from which [`Lun::on_disk`] makes the log's unit.
     pub const fn disk(&mut self) -> &mut Disk {
         &mut self.disk
+    }
+
+    /// Tests that the disk refuses this host, if another node holds it. Call this before a
+    /// [`Lun`] takes the disk's devices. A cluster tests its disks from the running service.
+    ///
+    /// # Errors
+    /// [`SetupError::NotEnforced`].
+    pub fn check_enforcement(&mut self, config: &Config) -> Result<(), SetupError> {
+        enforcement::check(&mut self.disk, config)
     }
 
     /// Lets the arbiter take the disk from these keys although they have other times. Their owners
