@@ -17,7 +17,7 @@ pub mod arbiter {
     #[doc(hidden)]
     pub use quorum_arbiter::arbiter::internal;
     pub use quorum_arbiter::arbiter::{
-        Arbiter, ArbiterEvent, Fenced, LockError, Notice, Notices, Ownership, QuorumLog,
+        Arbiter, ArbiterEvent, Consent, Fenced, LockError, Notice, Notices, Ownership, QuorumLog,
         SerialNotice, Settings, Stage, Stall, StartError, WatchdogError, WatchdogOptions,
         make_thread_urgent, now, runtime_dir, state_dir,
     };

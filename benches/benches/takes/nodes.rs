@@ -97,7 +97,7 @@ pub(crate) fn wait_for(arbiter: &Arbiter, is_wanted: impl Fn(&Event) -> bool) {
 }
 
 pub(crate) fn release(arbiter: Arbiter) {
-    arbiter.release();
+    arbiter.release_and_open();
     arbiter.join().unwrap();
 }
 

@@ -195,6 +195,28 @@ impl Owner {
 }
 
 #[test]
+fn a_disk_that_was_found_reserved_is_freed_only_on_request() {
+    let world = World::new();
+    let own = |node| {
+        let mut owner = world.start(node);
+        owner.wait_until_owner();
+        owner.stop_feeding()
+    };
+    drop(own(1));
+    let successor = own(2);
+    successor.release();
+    assert_eq!(
+        successor.join(),
+        Some(Stopped::Released { confirmed: false })
+    );
+    assert!(world.state().reservation.is_some());
+    let last = own(2);
+    last.release_and_open();
+    assert_eq!(last.join(), Some(Stopped::Released { confirmed: true }));
+    assert_eq!(world.state().reservation, None);
+}
+
+#[test]
 fn arbiter_takes_a_free_disk_renews_its_proof_and_releases_it() {
     let world = World::new();
     let mut owner = world.start(1);

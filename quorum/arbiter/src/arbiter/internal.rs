@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// What the steps before an arbiter's start have found out or acquired.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Preparation {
     /// Whether the host may still have writes from an earlier term.
     pub(crate) has_old_writes: bool,

@@ -45,6 +45,7 @@
 mod alarm;
 mod change_watch;
 mod driver;
+mod guarded;
 pub mod internal;
 mod lineage_file;
 mod lock;
@@ -68,6 +69,7 @@ mod urgent;
 mod watchdog_feeder;
 
 pub use crate::host::{WatchdogError, WatchdogOptions, now, runtime_dir, state_dir};
+pub use guarded::Consent;
 pub use lock::LockError;
 pub(crate) use log_paths::LogPaths;
 pub use log_reader::QuorumLog;
@@ -79,6 +81,7 @@ pub use urgent::{Scheduling, make_thread_urgent};
 
 use crate::host::realtime::STACK_BYTES;
 use crate::host::watchdog;
+use crate::internal::setup::DeviceStack;
 use crate::lun::Lun;
 use alarm::Alarm;
 use change_watch::ChangeWatch;
@@ -128,7 +131,7 @@ pub struct Settings {
     pub watchdog: Option<WatchdogOptions>,
 }
 
-/// Why an arbiter did not start. Nothing was sent to the disk.
+/// Why an arbiter did not start. Nothing was changed on the disk.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// A nexus could not be locked, usually because another arbiter on this host has it.
@@ -138,7 +141,7 @@ pub enum StartError {
     #[error("watchdog: {0}")]
     Watchdog(#[from] WatchdogError),
     /// A thread or a file descriptor could not be created. With the kind `InvalidInput`: the
-    /// settings are unsafe, for example because the times are unsound.
+    /// settings or the disk are unsafe, for example because the disk is mounted.
     #[error("cannot start: {0}")]
     Host(#[from] std::io::Error),
 }
@@ -162,7 +165,7 @@ pub struct Arbiter {
 }
 
 /// Options for how a cluster's arbiter contends.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub struct ContendOptions {
     /// Whether to wait once for [`Arbiter::start_contending`] before contending.
     pub in_line: bool,
@@ -183,6 +186,20 @@ pub struct ContendOptions {
     pub announces_withdrawal: bool,
 }
 
+impl Default for ContendOptions {
+    fn default() -> Self {
+        Self {
+            in_line: false,
+            asks_first: false,
+            marks: None,
+            scheduling: Scheduling::default(),
+            outlasts_pauses: false,
+            keeps_disk_closed: true,
+            announces_withdrawal: false,
+        }
+    }
+}
+
 /// What is known about the host's use of a disk before an arbiter starts.
 #[derive(Debug)]
 struct HostFacts {
@@ -201,6 +218,9 @@ struct HostFacts {
 
 impl Arbiter {
     /// Starts contending for a disk. All `paths` must lead to the same logical unit.
+    ///
+    /// Prefer [`Self::start_on_disk`], which knows the disk. This call only refuses to register
+    /// while a device with the WWID in `settings` is in use on this host.
     ///
     /// Starting locks the memory of the whole process for good, if the host permits that.
     ///
@@ -239,6 +259,9 @@ impl Arbiter {
     /// Starts contending on every path of `disk`, including those that a multipath map gains later.
     /// The number of paths and their nexuses come from `disk`, so `settings` need not have them.
     ///
+    /// Like `qctl arbitrate`, this refuses a disk that is in use on this host, that belongs to
+    /// other cluster software, or whose name has led to another disk before.
+    ///
     /// `log` is the unit that [`Lun::on_disk`] made from this disk, or a part of it. It is used as
     /// in [`Self::start_with_log`]. When it loses a write, the arbiter also fences that path, so
     /// that the log can be claimed again on another.
@@ -250,15 +273,7 @@ impl Arbiter {
         log: Option<&Lun>,
         settings: Settings,
     ) -> Result<Self, StartError> {
-        let reader = log.map(|lun| Box::new(lun.reader()) as Box<dyn QuorumLog>);
-        internal::start_on_disk(
-            disk,
-            log,
-            reader,
-            settings,
-            ContendOptions::default(),
-            internal::Preparation::default(),
-        )
+        Self::start_with_consent(disk, log, settings, &Consent::default())
     }
 
     /// Like [`Self::start_with_log`], but only registers, and does not take the disk until
@@ -280,7 +295,7 @@ impl Arbiter {
             marks: None,
             scheduling: Scheduling::default(),
             outlasts_pauses: false,
-            keeps_disk_closed: false,
+            keeps_disk_closed: true,
             announces_withdrawal: false,
         };
         Self::start_with_options(paths, Some(log), settings, contend)
@@ -293,14 +308,13 @@ impl Arbiter {
         settings: Settings,
         contend: ContendOptions,
     ) -> Result<Self, StartError> {
-        // The caller has chosen the paths, and guarantees that the host has no old writes.
         let host = HostFacts {
             traits: PathTraits {
                 may_grow: false,
                 confuses_sessions: false,
                 may_hide_paths: true,
             },
-            has_old_writes: false,
+            has_old_writes: DeviceStack::of_wwid(&settings.wwid).find_writer().is_some(),
             follows_old_version: false,
             former_keys: Vec::new(),
             rehearses_changes: false,
@@ -486,18 +500,25 @@ impl Arbiter {
         self.requests.record_healthy(now());
     }
 
-    /// Releases the disk and unregisters, or stops contending. Never blocks; a notice reports
-    /// completion.
+    /// Gives up the disk, or stops contending. Never blocks; a notice reports completion. All
+    /// writers must have stopped first, because this call revokes ownership immediately.
     ///
-    /// All writers must have stopped first, because this call revokes ownership immediately. A
-    /// released disk admits every host, including one that has lost it with writes still queued. If
-    /// this node took the disk from another that may still run, use [`Self::park`] instead.
+    /// A disk that this node found free is released. One that it found reserved stays so, because
+    /// the earlier owner may still have writes queued. The next node takes it as usual, and the
+    /// last notice is a release that is not confirmed.
     pub fn release(&self) {
         if let Some(ownership) = self.term.latest_ownership() {
             ownership.revoke();
         }
         self.requests.release.store(true, Ordering::Release);
         self.alarm.ring();
+    }
+
+    /// Like [`Self::release`], but frees the disk in any case. **It then admits every host,**
+    /// including one that has lost it with writes still queued.
+    pub fn release_and_open(&self) {
+        internal::allow_opening(self);
+        self.release();
     }
 
     /// Records the incarnation number with which the service claimed the quorum log. After a power

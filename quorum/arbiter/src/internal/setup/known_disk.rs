@@ -115,7 +115,7 @@ fn wwid_to_remember(disk: &Disk) -> Option<&str> {
 }
 
 /// Returns the node of the disk with this WWID, and prefers a multipath map to its paths.
-pub(crate) fn device_with(wwid: &str, devices: Vec<Listed>) -> Option<String> {
+pub(super) fn device_with(wwid: &str, devices: Vec<Listed>) -> Option<String> {
     let matching = (devices.into_iter()).filter(|device| has_name(&device.identity, wwid));
     let best = matching.min_by_key(|device| device.kind != ListedKind::Multipath);
     best.map(|device| device.node)

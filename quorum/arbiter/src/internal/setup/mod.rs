@@ -1,4 +1,6 @@
-//! The one way to contend for a disk, which `qctl arbitrate`, elections and the service share.
+//! The one way to contend for a disk, which `qctl arbitrate`, `qctl log retime`, elections, a
+//! program's own arbiter and the service share. The arbitration machine then refuses a disk that
+//! lacks the chosen protocol, APTPL or a barrier.
 //!
 //! | step | what it does | what the caller does next |
 //! |---|---|---|

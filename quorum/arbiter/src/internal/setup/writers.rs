@@ -3,6 +3,7 @@
 //! A file system keeps its claim on a device until its last write has completed, whether that is
 //! buffered, direct or queued in multipath. The kernel's counters show writes without a claim.
 
+use super::known_disk::device_with;
 use super::{OPEN_TIMEOUT, within};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use quorum_host::in_use;
@@ -60,6 +61,11 @@ impl DeviceStack {
             .flat_map(|disk| claimable_nodes(disk, &roots));
         let bottom = nodes.map(|node| kernel_name(Path::new(&node))).collect();
         Self::above(bottom, roots)
+    }
+
+    /// Returns the devices on the disk with this WWID, if this host has it.
+    pub(crate) fn of_wwid(wwid: &str) -> Self {
+        Self::on(device_with(wwid, scsi::linux::list(&Roots::default())).as_deref())
     }
 
     fn above(mut open: Vec<String>, roots: Roots) -> Self {
