@@ -580,3 +580,14 @@ fn hung_replay_fails_and_gives_the_disk_up() {
     assert!(shared.state().unwrap().reservation.is_some());
     assert_eq!(ok(add(&ok(node(&disk, 3).campaign()))), 2);
 }
+
+#[test]
+fn a_leader_does_not_answer_a_read_by_its_clock_alone() {
+    let disk = Disk::new().unwrap();
+    let election = disk.election(1).open::<Count>().unwrap();
+    let leader = block_on(election.campaign()).unwrap();
+    assert_eq!(block_on(leader.read(|count| count.0)).unwrap(), 0);
+    disk.cut(1, 0);
+    let refusal = block_on(leader.read(|count| count.0)).unwrap_err();
+    assert_eq!(refusal.kind(), ErrorKind::NotLeader, "{refusal}");
+}

@@ -96,7 +96,9 @@ impl<S: State + 'static> Leader<S> {
     }
 
     /// Returns what `view` makes of the state, which includes every commit that any leader has
-    /// acknowledged. This sends nothing to the disk. `view` must only compute its result.
+    /// acknowledged. To be sure of that, it reads the log's superblocks, once for all concurrent
+    /// reads. [`Election::read`](super::Election::read) needs no disk. `view` must only compute its
+    /// result.
     ///
     /// # Errors
     /// [`ErrorKind::NotLeader`], [`ErrorKind::Busy`], [`ErrorKind::Host`] if `view` panics, or

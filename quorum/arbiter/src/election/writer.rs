@@ -316,7 +316,10 @@ impl<S: State> Writer<S> {
     }
 
     fn acknowledge(&mut self, open: &OpenLog<S>) -> Result<(), Error> {
-        // A batch of reads has written nothing, so nothing else has checked the proof.
+        // A batch of reads has written nothing, so neither the disk nor the proof was checked.
+        if self.batch.unwritten().is_empty() && !self.replies.is_empty() {
+            self.confirm_claim(open)?;
+        }
         open.ownership
             .check_before_write()
             .map_err(Error::not_leader)?;
@@ -329,6 +332,16 @@ impl<S: State> Writer<S> {
         self.forget_records_before(open.log.position().next)?;
         self.replies.drain(..).for_each(|reply| reply());
         self.queue.finish_begun();
+        Ok(())
+    }
+
+    /// Checks that no later leader can have acknowledged a commit, which needs a claim first. The
+    /// proof does not show that if this host was paused together with its clock.
+    fn confirm_claim(&self, open: &OpenLog<S>) -> Result<(), Error> {
+        let newest = qlog::peek(&self.lun.reader()).map_err(Error::unavailable)?;
+        if newest.incarnation != open.log.incarnation() {
+            return Err(Error::not_leader("another node has claimed the log"));
+        }
         Ok(())
     }
 
