@@ -1,4 +1,5 @@
-//! A host that returns with another node number, while its nexus still has the old key.
+//! A host whose default node number is taken, or that returns with another number while its nexus
+//! still has the old key.
 
 use super::world::{RunningProcess, World};
 use crate::lateness::retry_if_late;
@@ -49,5 +50,40 @@ fn new_number_works_once_another_host_has_taken_the_disk() {
         let mut other = world.start(2, &options, &["true"]);
         assert_eq!(other.wait_for_exit().0, Some(0));
         start_as(&world, "9", &options).until("owner");
+    });
+}
+
+#[test]
+fn a_host_whose_default_number_is_taken_stores_another() {
+    retry_if_late(|| {
+        let world = World::new();
+        let start_unnumbered = || {
+            let usual = world.qctl(7, &["--wait"]);
+            let mut command = Command::new(env!("CARGO_BIN_EXE_qctl"));
+            command.args(usual.get_args().filter(|it| *it != "--node=7"));
+            command.stdout(Stdio::piped());
+            RunningProcess::spawn(command)
+        };
+        let own_and_stop = |mut qctl: RunningProcess| {
+            let key = qctl.until("owner")["key"].as_str().unwrap().to_owned();
+            qctl.signal(Signal::SIGTERM);
+            assert_eq!(qctl.wait_for_exit().0, Some(0));
+            u8::from_str_radix(&key[10..12], 16).unwrap()
+        };
+        let derived = own_and_stop(start_unnumbered());
+        let mut rival = world.qctl(derived, &[]);
+        let mut arguments = Vec::from_iter(rival.get_args().map(ToOwned::to_owned));
+        *arguments.last_mut().unwrap() = world.disk(0).into();
+        rival = Command::new(env!("CARGO_BIN_EXE_qctl"));
+        rival.args(arguments).stdout(Stdio::piped());
+        let mut rival = RunningProcess::spawn(rival);
+        rival.until("held");
+
+        let mut standby = start_unnumbered();
+        standby.until("again");
+        rival.signal(Signal::SIGTERM);
+        let chosen = own_and_stop(standby);
+        assert_ne!(chosen, derived);
+        assert_eq!(own_and_stop(start_unnumbered()), chosen);
     });
 }

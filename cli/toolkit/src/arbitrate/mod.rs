@@ -1,6 +1,7 @@
 //! `qctl arbitrate`: takes the disk, defends it, and runs a command while this node owns it.
 //!
 //! * [`setup`]: turns the arguments into settings for the disk, the protocol and the node.
+//! * [`node_number`]: the default of `--node`.
 //! * [`session`]: the main loop, which feeds events to `Tenancy` and executes its outputs.
 //! * [`again`], [`signals`]: the next attempt after a loss (`--again`), and what prevents it.
 //! * [`mount`]: the file system that the owner mounts (`--mount`).
@@ -27,6 +28,7 @@ mod live_status;
 mod log_placement;
 mod log_verifier;
 mod mount;
+mod node_number;
 mod option_check;
 mod other_times;
 mod outcome;

@@ -2,6 +2,7 @@
 
 use super::Args;
 use super::mount::{LeftoverError, Leftovers, protection};
+use super::node_number::DefaultNode;
 use super::quorum_log::LogAccess;
 use super::record::What;
 use super::session::failure_from_start_error;
@@ -22,8 +23,7 @@ use quorum_arbiter::internal::setup::{
 use quorum_protocol::arbitration::{Config, Mode, NodeNumber, Policy};
 use quorum_protocol::times::{Demand, Times};
 use scsi::disk::internal::{ArbiterPreview, preview_arbiter};
-use scsi::disk::{AccessMethod, Disk, Options, Purpose};
-use scsi::internal::hash::fnv1a64;
+use scsi::disk::{Disk, Options, Purpose};
 use scsi::reservation::{Answer, Verb};
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
@@ -44,6 +44,8 @@ pub(super) struct Setup {
     pub(super) disk: ReadyDisk,
     /// The arbiter's settings.
     pub(super) settings: Settings,
+    /// The node's number, unless `--node` has given it.
+    pub(super) default_node: Option<DefaultNode>,
     /// Where the mount and the command are recorded.
     pub(super) site: Site,
     /// The quorum log.
@@ -120,15 +122,16 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     if disk.identity.wwid.is_none() {
         remarks.push(setup::no_wwid_warning(disk));
     }
-    let node = match args.node {
-        Some(node) => NodeNumber(node),
+    let (node, default_node) = match args.node {
+        Some(node) => (NodeNumber(node), None),
         None => {
-            let (node, of) = default_node_number(disk);
+            let default = DefaultNode::of(disk, host.as_deref());
+            let (node, origin) = (default.number, default.origin);
             remarks.push(format!(
-                "this is node {}, derived from {of}; use --node to override",
+                "this is node {}, {origin}; use --node to override",
                 node.0
             ));
-            node
+            (node, Some(default))
         }
     };
     super::log_placement::check(args, disk, simulated_host_dir(args).is_some())?;
@@ -159,6 +162,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
         site: site(args, disk)?,
         epochs: EpochFile::of(disk, &args.cluster, &settings, host.is_some()),
         settings,
+        default_node,
         log,
         remarks,
         exclusion,
@@ -438,28 +442,6 @@ fn refuse_real_watchdog(args: &Args) -> Result<(), Failure> {
         ));
     }
     Ok(())
-}
-
-/// Derives a default node number that is stable across restarts and unlikely to collide.
-pub(super) fn default_node_number(disk: &Disk) -> (NodeNumber, &'static str) {
-    let machine = std::fs::read_to_string("/etc/machine-id").unwrap_or_default();
-    let machine = match machine.trim() {
-        "" => nix::unistd::gethostname()
-            .map(|name| name.to_string_lossy().into_owned())
-            .unwrap_or_default(),
-        id => id.to_owned(),
-    };
-    let emulated = disk
-        .paths
-        .iter()
-        .find(|path| path.way == AccessMethod::Emulated);
-    // Each nexus of an emulated disk counts as a separate machine.
-    let (seed, of) = match emulated {
-        Some(path) => (format!("{machine} {}", path.name), "its nexus name"),
-        None => (machine, "this machine's id"),
-    };
-    let number = u8::try_from(fnv1a64(seed.as_bytes()) % 255).unwrap_or(0);
-    (NodeNumber(number + 1), of)
 }
 
 fn start_event(args: &Args, disk: &Disk, settings: &Settings) -> What {

@@ -1,6 +1,7 @@
 //! Reads a log and its disk, refuses those that are not a contender's, and resolves the arguments.
 
 use super::evidence;
+use crate::arbitrate::node_number::DefaultNode;
 use crate::arbitrate::quorum_log::LogLocation;
 use crate::arbitrate::setup;
 use crate::common::Context;
@@ -156,7 +157,8 @@ impl Subject {
         if let Some(node) = args.node {
             return Ok(NodeNumber(node));
         }
-        let (default, _) = setup::default_node_number(disk);
+        let host = quorum_arbiter::host::host_files();
+        let default = DefaultNode::of(disk, host.as_deref()).number;
         let keys = survey.state.registrations.iter();
         known.extend(keys.filter_map(|one| Some(u32::from(KeyParts::decode(one.key)?.node.0))));
         let mut next = "pass --node with the number of this host's contender".to_owned();

@@ -41,6 +41,7 @@ use super::command_record::CommandRecordFile;
 use super::event_text;
 use super::live_status::LiveStatus;
 use super::log_verifier::Finding;
+use super::node_number::DefaultNode;
 use super::outcome::FinalState;
 use super::printer::Printer;
 use super::quorum_log::{Claim, LogAccess, LogLocation, OwnedLog};
@@ -67,7 +68,7 @@ use quorum_arbiter::internal::presence::{Presence, PresenceFile, Program};
 use quorum_arbiter::internal::rehearsal::Report;
 use quorum_arbiter::keeper::{CommandUpdate, DEADLINE_EXPIRED_ERRNO, SupervisedCommand};
 use quorum_arbiter::log::{LogError, ParkError};
-use quorum_protocol::arbitration::{ClusterTag, Event, KeyParts, Mode};
+use quorum_protocol::arbitration::{ClusterTag, Event, KeyParts, Mode, Refused, Stopped};
 use quorum_protocol::tenancy::internal::{
     Setup as TenancySetup, pause_after, write_failed, write_succeeded,
 };
@@ -319,7 +320,7 @@ pub(super) fn run(
     );
     drop(mount_rehearsal);
     session.restore_queueing();
-    Ok(session.finish(&times, context))
+    Ok(session.finish(&times, setup.default_node, context))
 }
 
 /// Returns the options of `Tenancy` for these arguments.
@@ -613,7 +614,12 @@ impl Session<'_> {
         }
     }
 
-    fn finish(mut self, times: &Times, context: &mut Context) -> Attempt {
+    fn finish(
+        mut self,
+        times: &Times,
+        default_node: Option<DefaultNode>,
+        context: &mut Context,
+    ) -> Attempt {
         let tenancy = self.tenancy.term_history().clone();
         let stopped = tenancy.stopped.as_ref().map(|why| self.as_requested(why));
         let last_error = self.history.last_error.as_deref();
@@ -640,8 +646,15 @@ impl Session<'_> {
             Ok(exit) => exit.code(),
             Err(failure) => failure.exit.code(),
         };
+        let is_duplicate = matches!(
+            stopped,
+            Some(Stopped::Refused(Refused::DuplicateNode { .. }))
+        );
+        let renumbered = default_node
+            .filter(|node| is_duplicate && !tenancy.held && node.replace().is_ok())
+            .map(|_| "another host has the same default node number".to_owned());
         let (reason, pause) = (
-            self.reason_to_repeat(&verdict),
+            renumbered.or_else(|| self.reason_to_repeat(&verdict)),
             pause_after(&self.tenancy, times),
         );
         let again_in = reason.is_some().then_some(pause);
