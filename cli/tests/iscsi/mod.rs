@@ -19,4 +19,5 @@ mod rehearsal;
 mod serving;
 mod sessions;
 mod verbs;
+mod ways;
 pub(crate) mod world;

@@ -2,10 +2,11 @@
 //!
 //! A URL with `?session=0` has the nexus and the lock of version 0.1.5.
 
+use super::ways::Empty;
 use super::world::{Disk, Kind, RunningProcess, until};
 use crate::lateness::retry_if_late;
 use nix::sys::signal::Signal;
-use quorum::election::{Election, ErrorKind, State, StateError};
+use quorum::election::{Election, ErrorKind};
 
 fn start_owner(disk: &Disk, url: &str, host: u8) -> RunningProcess {
     let mut owner = disk.arbitrate_at(url, host, "pr", &[]);
@@ -81,23 +82,6 @@ fn a_second_start_through_another_name_of_the_portal_is_refused() {
 
 #[test]
 fn a_second_campaign_on_the_leaders_host_is_refused_before_it_logs_in() {
-    #[derive(Default)]
-    struct Empty;
-
-    impl State for Empty {
-        fn apply(&mut self, _record: &[u8]) -> Result<(), StateError> {
-            Ok(())
-        }
-
-        fn snapshot(&self) -> Vec<u8> {
-            Vec::new()
-        }
-
-        fn restore(_snapshot: &[u8]) -> Result<Self, StateError> {
-            Ok(Self)
-        }
-    }
-
     retry_if_late(|| {
         let disk = Disk::new(Kind::Ours);
         let election = Election::builder(&disk.url, "jobs", 1)
