@@ -261,7 +261,7 @@ impl Ward {
     pub(super) fn observe(&self, order: KeeperOrder) {
         match order {
             KeeperOrder::Until(at) => {
-                self.change(|row| row.record.until = row.record.until.max(at))
+                self.change(|row| row.record.until = row.record.until.max(at));
             }
             KeeperOrder::Thaw(at) => {
                 self.change(|row| {
@@ -271,7 +271,10 @@ impl Ward {
                 // The guard checks a frozen command less often than its new deadline may need.
                 self.shared.lock().wake_guard();
             }
-            KeeperOrder::Fence | KeeperOrder::Stop(_) | KeeperOrder::Kill => {}
+            KeeperOrder::Fence
+            | KeeperOrder::Stop(_)
+            | KeeperOrder::Kill
+            | KeeperOrder::Mount(_) => {}
         }
     }
 
