@@ -1,7 +1,8 @@
 //! Refuses a `--log` that the next owner would not find, or that endangers a file system.
 
-use super::Args;
+use super::mount::protection::lies_on_disk;
 use super::quorum_log::LogLocation;
+use super::{Args, setup};
 use crate::common::exit::Failure;
 use crate::common::words::quoted;
 use nix::sys::statfs::{FsType, statfs};
@@ -34,7 +35,7 @@ pub(super) fn check(args: &Args, disk: &Disk, is_simulated_host: bool) -> Result
     let is_emulated = (disk.paths.iter()).all(|path| path.way == AccessMethod::Emulated);
     match (&args.log, &args.mount) {
         (Some(LogLocation::Disk), Some(mount))
-            if super::mount::is_on_disk(mount.source(), disk) =>
+            if lies_on_disk(mount.source(), &setup::site(args, disk)?) =>
         {
             Err(Failure::usage(
                 "--log disk cannot share its disk with the file system of --mount, which could get \

@@ -62,7 +62,8 @@ pub(super) fn check(device: &Path, site: &Site) -> Result<(), String> {
     })
 }
 
-fn lies_on_disk(device: &Path, site: &Site) -> bool {
+/// Returns whether `device` is the disk, or a partition or volume that lies wholly on it.
+pub(in crate::arbitrate) fn lies_on_disk(device: &Path, site: &Site) -> bool {
     let block = Block::named(&device.to_string_lossy());
     block.is_some_and(|block| block.lies_within(&site.block_devices()))
 }

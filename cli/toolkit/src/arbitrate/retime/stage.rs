@@ -111,7 +111,11 @@ fn start(
     context: &Context,
 ) -> Result<Result<Contender, StartError>, Failure> {
     let host = quorum_arbiter::host::host_files();
-    let known = setup::known_disks(&subject.name, args.consent.wwid.as_deref(), host.as_deref());
+    let known = setup::known_disks(
+        &subject.name,
+        subject.typed_wwid.as_deref(),
+        host.as_deref(),
+    );
     let mut guards = Guards {
         expected: ExpectedDisk::UniqueName(&subject.unique_name),
         known_disks: Some(&known),

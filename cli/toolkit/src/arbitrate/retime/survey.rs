@@ -34,6 +34,8 @@ pub(super) struct Subject {
     pub(super) disk: DiskInfo,
     /// The name by which each stage recognises the disk.
     pub(super) unique_name: String,
+    /// The WWID that the operator has typed, which may replace the one that this host remembers.
+    pub(super) typed_wwid: Option<String>,
     /// The log as the plan has found it.
     pub(super) root: Root,
     /// The name behind the contenders' keys.
@@ -69,6 +71,7 @@ impl Subject {
             location,
             disk: session.disk_info(),
             unique_name: unique_name(&session.disk),
+            typed_wwid: retime.and_then(|retime| retime.consent.wwid.clone()),
             name: choose_name(args, &root.cluster)?,
             root,
             contents,
