@@ -135,7 +135,7 @@ class Admin:
             self.until_gone(self.path(node, "postmaster.pid"))
 
     def refill_if_asked(self, node: str) -> None:
-        """For a rollback that shows only if a mark was recorded after the snapshot."""
+        """For a copy that may follow by itself: its rollback may not show, or its qctl is old."""
 
         def state() -> str | None:
             copy = self.copy_on(node)

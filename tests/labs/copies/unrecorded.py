@@ -141,7 +141,7 @@ class Unrecorded(Upkeep):
         self.discarded += len(self.lab.numbers) - kept
         del self.lab.numbers[kept:]
         self.group("start", "--from", "b", "--yes")
-        self.lab.refill("a")
+        self.refill_if_asked("a")
         self.expect_writes_of("b")
         return "a node that was added with newer data kept it, and the operator chose it"
 

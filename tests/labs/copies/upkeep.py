@@ -133,6 +133,7 @@ class Upkeep(Findings):
         self.tool(primary, "pg_ctl", "-D", self.lab.data, "-m", "immediate", "stop")
         self.tool(primary, "pg_resetwal", "-f", self.lab.data)
         self.group("unhold", check=False)
+        self.lab.refill(primary)
         self.lab.expect(self.well()[0] == standby, "the damaged copy has started")
         return "a primary gave way to its standby after pg_resetwal"
 
