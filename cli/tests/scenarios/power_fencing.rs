@@ -154,7 +154,7 @@ fn an_untested_method_is_used_only_with_consent_and_a_warning() {
     let run = |line: &str| world.run_line("a", line);
     run(&format!("node power add b {}", device(&world, "plug"))).done();
     wait_for_problem(&world, "b", "is not used, because it is untested");
-    run("node set b power_trust=yes").done();
+    run("config set nodes/b/power_trust=yes").done();
     run("group create mail --prefer b --proof auto-or-lease --unfenced-storage 192.0.2.1 -- sleep 600").done();
     wait_for_health(&world);
     for command in ["status", "cluster check"] {

@@ -8,8 +8,8 @@ use quorum_core::node::Guards;
 fn fail_over(proof: &str, fault: &str) -> Result<String, String> {
     let script = format!(
         r#"cluster a b
-(qctl node power add a "fence_bmc plug=a" --trust)
-(qctl node power add b "fence_bmc plug=b" --trust)
+(qctl node power add a "fence_bmc plug=a" "--trust")
+(qctl node power add b "fence_bmc plug=b" "--trust")
 (qctl node watchdog set a watchdog="emu:/chip" watchdog_trust=yes)
 (qctl node watchdog set b watchdog="emu:/chip" watchdog_trust=yes)
 (qctl node watchdog found a virtual i6300)

@@ -265,7 +265,7 @@ impl NodeDetails {
                 } else {
                     "is not used, because"
                 };
-                let accept = format!("qctl node set {name} power_trust=yes");
+                let accept = format!("qctl config set nodes/{name}/power_trust=yes");
                 let reason = if *needs_test {
                     format!(
                         "it is untested and may switch another machine: run qctl node fence \
