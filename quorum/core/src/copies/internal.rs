@@ -48,8 +48,8 @@ pub const fn first_entry(record: &Copies) -> Option<Position> {
     record.first_at
 }
 
-/// Returns the time of the request to refill the copy on this node, if it is later than the one that
-/// was `done`. A log that was rolled back can have an earlier request.
+/// Returns the time of the request to refill the copy on this node, if it is later than the one
+/// that was `done`. A log that was rolled back can have an earlier request.
 #[must_use]
 pub fn pending_refill(duty: &ReplicationContext, done: Option<u64>) -> Option<u64> {
     let mut all = duty.record.iter().flat_map(|one| &one.refills);

@@ -181,8 +181,8 @@ pub struct Question {
     pub current: Vec<String>,
 }
 
-/// An [`Action`] for copies that have no history and cannot start closed. A number is the index of a
-/// [`LocalCopyState`].
+/// An [`Action`] for copies that have no history and cannot start closed. A number is the index of
+/// a [`LocalCopyState`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Step {
     /// Send this request to the owner, and pass the reply to [`ReplicaController::answered`].

@@ -2,7 +2,7 @@
 //! with model copies that hold numbered writes.
 //!
 //! Leases and the log's order are assumed to work, because [`crate::cluster`] tests them. Every
-//! other step is a separate event, so a script or a seed can inject any fault between any two steps.
+//! other step is a separate event, so a script or a seed can inject a fault between any two steps.
 //!
 //! After each event, these copies must have every acknowledged write:
 //! * a copy that is promoted or acknowledges a write;

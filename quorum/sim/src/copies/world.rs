@@ -12,6 +12,7 @@ use quorum_core::copies::{
 };
 use quorum_core::database::Database;
 use quorum_core::ids::Position;
+use quorum_core::level::Level;
 use quorum_core::placement::{ObservedFailure, ObservedNode, Seen, state_of};
 use quorum_core::views::{Assignment, Group};
 use std::collections::{BTreeMap, BTreeSet};
@@ -126,7 +127,9 @@ impl World {
             settings: vec![Setting::new("moves_max", "60")],
             resources: (0..shape.resources).map(resource).collect(),
         };
-        for verb in names.iter().map(admit).chain([create]) {
+        let level = Level::NEWEST;
+        let admissions = names.iter().map(admit);
+        for verb in admissions.chain([Verb::RaiseLevel { level }, create]) {
             let made = world.owner.apply_change(verb, &Seen::default());
             made.expect("a world can be set up");
         }

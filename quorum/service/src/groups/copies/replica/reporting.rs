@@ -115,7 +115,7 @@ impl Replica {
         let choice = report.at_stake.as_ref();
         report.flaw = (choice.map(|stake| describe_choice(input, stake)))
             .or(flaw.map(one_line))
-            .or(lack.map(|lack| format!("the copy {lack}")))
+            .or(lack.map(describe_lack))
             .or_else(|| copies.iter().find_map(|copy| why_held(input, copy)));
         let lines = |of: fn(&CopyObservation) -> &Vec<String>| {
             observations
@@ -190,6 +190,13 @@ fn what_is_at_stake(input: &WorkerInput, copy: &Inspection) -> Option<String> {
         "may have writes that {primary} lacks{}, because {doubt}",
         amount.unwrap_or_default()
     ))
+}
+
+fn describe_lack(lack: MissingMarkReason) -> String {
+    match lack == MissingMarkReason::OtherData {
+        true => format!("the copy {lack}, and was left unchanged; empty it if it is not needed"),
+        false => format!("the copy {lack}"),
+    }
 }
 
 fn describe_choice(input: &WorkerInput, stake: &str) -> String {
