@@ -100,8 +100,10 @@ impl Provenance {
             return self;
         };
         match self.doubt_about_log(duty, record) {
-            // The log soon forgets which epochs it has had. An outdated database shows nothing.
-            Some(Doubt::LostRecord) if duty.is_fresh => self.tie = Tie::Broken,
+            // The log forgets its old epochs. Until it has a later one, it may merely be behind.
+            Some(Doubt::LostRecord) if duty.epochs.has_passed(self.record.position.epoch) => {
+                self.tie = Tie::Broken;
+            }
             None if record.is_current_on(&duty.me) => {
                 self.record = standing;
                 if duty.assignment.is_none() {

@@ -105,6 +105,11 @@ impl Epochs {
         }
     }
 
+    /// Returns whether this history has an epoch after `epoch`.
+    pub(crate) fn has_passed(&self, epoch: Epoch) -> bool {
+        self.starts.last().is_some_and(|last| last.number > epoch)
+    }
+
     /// Adds its epoch's identifier to a position of this history, or 0 if that is forgotten.
     pub(crate) fn standing_of(&self, position: Position) -> Standing {
         let start = self.starts.iter().rfind(|one| one.number == position.epoch);
