@@ -406,7 +406,7 @@ class Findings(Admin):
         self.lab.expect(why in said, said)
 
     def until_event(self, text: str) -> None:
-        node = min(self.lab.on)
+        node, _standby = self.well()
         self.lab.until(f"the event {text}", lambda: text in self.lab.qctl(node, "events", "db"))
 
     def unlogged(self, _: Status) -> str:
