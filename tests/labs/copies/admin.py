@@ -328,6 +328,7 @@ class Findings(Admin):
         self.group("start", check=False)
         self.until_refused("a different data set")
         self.lab.bring(primary)
+        self.until_refused("was replaced while the group was stopped")
         self.ignore_restore(standby, primary)
         refusal = self.group("refill", "--on", standby, "--yes", check=False)
         self.lab.expect("will not be overwritten" in refusal, refusal)
@@ -344,6 +345,7 @@ class Findings(Admin):
         self.group("start", check=False)
         self.until_refused("earlier state")
         self.lab.bring(primary)
+        self.until_refused("was replaced while the group was stopped")
         self.ignore_restore(standby, primary)
         self.lab.refill(standby)
         return "a standby from before an orderly stop was not promoted"

@@ -51,8 +51,10 @@ use std::sync::mpsc::Sender;
 use std::time::Duration;
 use worker_input::{WorkerInput, WorkerMessage};
 
-/// The author name used for every change to a group's record of current copies.
+/// The author of changes to a group's record of current copies.
 pub(crate) const AUTHOR: &str = "copies";
+/// The author of a record that reports a loss, which is an event even if no copy has become stale.
+const LOSS_AUTHOR: &str = "promotion";
 /// Delay before a thread that the host has denied is started again.
 const SPAWN_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -368,11 +370,13 @@ impl Replication {
         if !stale.is_empty() {
             reason += &format!(", but no longer on {}", stale.join(", "));
         }
+        let mut author = AUTHOR;
         if let Some(lost) = lost.filter(|lost| !lost.is_empty()) {
             reason += &format!("; the change of its primary has lost {}", one_line(&lost));
+            author = LOSS_AUTHOR;
         }
         let verb = proposal.into_verb(group, clock().clock.wall_ms);
-        let request = cx.new_request(verb, AUTHOR.into(), reason, false, None);
+        let request = cx.new_request(verb, author.into(), reason, false, None);
         let ticket = cx.node.ask_for_part(clock(), ServicePart::Copies, request);
         worker.pending = Some((ticket, number));
     }
