@@ -47,7 +47,7 @@ pub fn run(seed: u64, shape: Shape) -> Result<Tally, String> {
         } else if rolls_back && rng.chance(8) {
             match world.saved_log {
                 Some(_) => world.roll_back_log(),
-                None => world.saved_log = Some(world.owner.durable.clone()),
+                None => world.save_log(),
             }
         } else {
             run_random_step(&mut world, &mut rng, name, index);

@@ -146,7 +146,7 @@ fn execute(world: &mut World, command: &str, words: &Words) -> Result<Vec<String
         "disk-fails" => world.fail_disk(name, index),
         "new-disk" => world.replace_disks(name),
         "owner-dies" => world.owner.fail_over(),
-        "save-log" => world.saved_log = Some(world.owner.durable.clone()),
+        "save-log" => world.save_log(),
         "roll-back" => world.roll_back_log(),
         "recover" => world.recover(name),
         other => return Err(format!("unknown command {other}").into()),

@@ -449,6 +449,12 @@ impl World {
         self.flush();
     }
 
+    /// Saves the log, if it has a record. The worlds of databases compare copies without one.
+    pub(super) fn save_log(&mut self) {
+        let has_record = self.group().is_some_and(|group| group.copies.is_some());
+        self.saved_log = has_record.then(|| self.owner.durable.clone());
+    }
+
     /// Powers all nodes off, and returns the log to its saved state.
     pub(super) fn roll_back_log(&mut self) {
         let Some(saved) = self.saved_log.take() else {
@@ -464,7 +470,7 @@ impl World {
         let record = self.group().and_then(|group| group.copies.clone());
         let accepted = record.as_ref().and_then(|one| one.accepted);
         let has_lost_choice = std::mem::replace(&mut self.applied_loss, accepted) != accepted;
-        let current = record.map_or_else(|| self.names(), |one| one.current);
+        let current = record.map(|one| one.current).unwrap_or_default();
         for resource in &mut self.resources {
             // The operator has accepted the loss of these writes, and the log has forgotten that.
             if has_lost_choice {
