@@ -3,9 +3,12 @@
 use crate::fixtures::disk_sets::{get_shop_value, set_shop_value, until_owner};
 use crate::fixtures::witness::{two_nodes, wait_for_voters};
 use crate::world::{World, until};
+use qlog::internal::{Claimant, Observations, record_term};
+use qlog::storage::MemoryStorage;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::Arc;
 
 const SECTOR: usize = 512;
 const REPAIRED: &str = "repaired damage in the log";
@@ -53,6 +56,52 @@ fn a_living_owner_repairs_the_only_log() {
     let _service = world.serve("b");
     until_owner(&world, "b");
     assert_eq!(get_shop_value(&world, "b"), "open");
+}
+
+/// Claims the log in the disk's file, as node 9 would through a gateway with its own reservations.
+fn claim_behind_the_reservation(path: &Path) {
+    const PLACE: usize = 4096;
+    let image = std::fs::read(path).unwrap();
+    let first = (0..image.len())
+        .step_by(SECTOR)
+        .find(|at| image[*at..].starts_with(b"QLOG-SB"));
+    let first = first.unwrap();
+    let field = |at: usize| usize::from_le_bytes(image[first + at..][..8].try_into().unwrap());
+    let (number, region_bytes, epoch) = (field(48), field(84), field(96));
+    let start = first - (epoch % 4 * 2 + number % 2) * PLACE;
+    let before = &image[start..][..region_bytes];
+    let region = Arc::new(MemoryStorage::from_image(before.to_vec(), 4096));
+    let mut found = qlog::open(Arc::clone(&region), &mut ()).unwrap();
+    let claimant = Claimant {
+        term_id: 9,
+        node: 9,
+        host: "rival".to_owned(),
+        wall_ms: 0,
+    };
+    record_term(&mut found, claimant, Observations::default(), &[]);
+    let claim = qlog::Claim::new(qlog::Owner { node: 9, key: 9 }, qlog::Fencing::Unfenced);
+    found.claim(claim).unwrap();
+    let (after, file) = (
+        region.image(),
+        File::options().write(true).open(path).unwrap(),
+    );
+    let places = (start as u64..)
+        .step_by(PLACE)
+        .zip(after.chunks(PLACE).zip(before.chunks(PLACE)));
+    for (at, (new, _)) in places.filter(|(_, (new, old))| new != old) {
+        file.write_all_at(new, at).unwrap();
+    }
+}
+
+#[test]
+fn a_lone_owner_stops_its_groups_when_another_holder_claims_its_log() {
+    let world = World::cluster(&["a"]);
+    world.create_workload("a", "web").done();
+    world.wait_for_active_instance("web");
+    claim_behind_the_reservation(&world.file("disk"));
+    world.wait_for_event("a", "(node 9) while this node held the disk");
+    world.wait_for_event("a", "frozen");
+    assert_ne!(world.run("a", &["status"]).document["owner"], "a");
 }
 
 #[test]

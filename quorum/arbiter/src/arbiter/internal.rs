@@ -117,6 +117,11 @@ pub fn access_right_of(ownership: &Ownership) -> DiskAccessRight {
     ownership.access_right()
 }
 
+/// Ends a term as a lost one, because its reservation has turned out to exclude nobody.
+pub fn forfeit(ownership: &Ownership) {
+    ownership.update(|state, _| state.forfeit());
+}
+
 /// Stops an arbiter that outlasts pauses, without releasing the disk. Never blocks.
 pub fn end_term(arbiter: &Arbiter) {
     arbiter.requests.end_term.store(true, Ordering::Release);

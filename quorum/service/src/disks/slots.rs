@@ -9,6 +9,7 @@ use quorum_core::database::Database;
 use quorum_core::disks::manager::{LogClaim, Slot, SlotEvent};
 use quorum_core::times::Times;
 use std::io;
+use std::sync::Arc;
 
 /// A quorum disk that has been found, with its threads.
 pub(crate) struct OpenSlot {
@@ -39,13 +40,21 @@ impl OpenSlot {
         let report_log = report.clone();
         let report_log =
             Box::new(move |ticket, news| report_log(SlotEvent::Log(ticket, news), None));
+        let (node, rival) = (seat.node.0, Arc::default());
         Ok(Self {
             name: seat.disk.clone(),
-            writer: Writer::for_slot(seat.log_name(), founding, seat.node.0, report_log)?,
+            writer: Writer::for_slot(
+                seat.log_name(),
+                founding,
+                node,
+                Arc::clone(&rival),
+                report_log,
+            )?,
             contender: Contender::for_slot(
                 seat,
                 founding,
                 wwid.map(str::to_owned),
+                rival,
                 Box::new(report),
             )?,
             ownership: None,

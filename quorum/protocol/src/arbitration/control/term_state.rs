@@ -192,6 +192,11 @@ impl TermState {
         self.fenced_by.get_or_insert(FencedBy::Revocation);
     }
 
+    /// Fences the term as if its proof had expired, so that the arbiter stops at its next round.
+    pub fn forfeit(&mut self) {
+        self.fenced_by.get_or_insert(FencedBy::Expiry);
+    }
+
     /// Fences the term permanently if its proof has expired, and returns whether this call did.
     pub fn expire(&mut self, at: Instant) -> bool {
         let expires = self.fenced_by.is_none() && self.is_fenced(at);

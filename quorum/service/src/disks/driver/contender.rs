@@ -3,6 +3,7 @@
 
 use super::aptpl_consent::AptplConsent;
 use super::recognition::DiskRecord;
+use super::writer::RivalReport;
 use super::{DiskUpdate, Seat};
 use qlog::{Cluster, Format, Storage};
 use quorum_arbiter::arbiter::internal::{allow_opening, change_evidence, time_change};
@@ -145,7 +146,13 @@ impl Contender {
             update.into_iter().for_each(&notify);
         };
         let founding = seat.times;
-        Self::for_slot(seat, founding, None, Box::new(report))
+        Self::for_slot(
+            seat,
+            founding,
+            None,
+            RivalReport::default(),
+            Box::new(report),
+        )
     }
 
     /// Like `start`, for a disk that the quorum disk manager controls. If `wwid` is given, rejects
@@ -155,6 +162,7 @@ impl Contender {
         seat: Seat,
         founding: Times,
         wwid: Option<String>,
+        rival: RivalReport,
         report: ReportCallback,
     ) -> io::Result<Self> {
         let (orders, inbox) = channel();
@@ -167,6 +175,7 @@ impl Contender {
             seat,
             founding,
             wwid,
+            rival,
             record: None,
             report,
             contention: Contention::default(),
@@ -340,6 +349,7 @@ struct Worker {
     /// The times with which the cluster was created.
     founding: Times,
     wwid: Option<String>,
+    rival: RivalReport,
     record: Option<DiskRecord>,
     report: ReportCallback,
     contention: Contention,
@@ -503,6 +513,9 @@ impl Worker {
     }
 
     fn start(&mut self, mut manner: ContendOptions) -> Result<Term, String> {
+        if let Some(report) = self.rival.get() {
+            return Err(report.clone());
+        }
         if self.is_twin.load(Ordering::Acquire) {
             return Err("another copy of this node is running".to_owned());
         }

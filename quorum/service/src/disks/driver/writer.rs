@@ -109,7 +109,13 @@ impl Writer {
                 _ => return,
             });
         };
-        Self::for_slot(log_name, times, node, Box::new(report))
+        Self::for_slot(
+            log_name,
+            times,
+            node,
+            RivalReport::default(),
+            Box::new(report),
+        )
     }
 
     /// Like `start`, for a disk that the quorum disk manager controls.
@@ -117,6 +123,7 @@ impl Writer {
         log_name: String,
         times: Times,
         node: u8,
+        rival: RivalReport,
         report: ReportCallback,
     ) -> io::Result<Self> {
         let (orders, inbox) = channel();
@@ -127,6 +134,7 @@ impl Writer {
             report,
             ticket: 0,
             open: None,
+            rival,
         };
         std::thread::Builder::new()
             .name("log".into())
@@ -188,6 +196,10 @@ impl Writer {
     }
 }
 
+/// Set once another node has claimed the log of a disk that this node held. The node then stops
+/// contending for that disk, because both would otherwise take turns as the owner.
+pub(crate) type RivalReport = std::sync::Arc<std::sync::OnceLock<String>>;
+
 struct Worker {
     log_name: String,
     times: Times,
@@ -196,6 +208,7 @@ struct Worker {
     /// The ticket of the latest claim.
     ticket: u64,
     open: Option<OpenLog>,
+    rival: RivalReport,
 }
 
 struct OpenLog {
@@ -319,6 +332,16 @@ impl Worker {
         };
         let node = u32::from(self.node);
         let claimed = quorum_arbiter::log::claim_opened(open, &right, wanted, node);
+        if let Err(why @ LogError::Claim(qlog::ClaimError::Lost { .. })) = &claimed {
+            let refusal = format!(
+                "{why} while this node held the disk, as can happen behind gateways with separate \
+                 reservations; test the disk with `qctl disk check --with`, and then restart this \
+                 node's service"
+            );
+            let refusal = self.rival.get_or_init(|| refusal).clone();
+            quorum_arbiter::arbiter::internal::forfeit(&right);
+            return Err(refusal);
+        }
         let Claimed { log, replay, .. } = claimed.map_err(|why| why.to_string())?;
         let (mut log, opened) = TermLog::begin(log, replay, claim)?;
         self.report_updates(log.take_recent());
