@@ -16,12 +16,19 @@ SOURCES = [
     "quorum/arbiter/src",
 ]
 
+MOUNTING = (
+    "qctl arbitrate /dev/mapper/data --cluster alpha --node 1 --mount /dev/mapper/data:/srv/q"
+)
+LOG_IN_A_FILE = "tests/lab/cases/mounts/a_log_in_a_file_serves_on_ext4_and_ntfs"
+
 # The commands that need more than this lab has: the page, their beginning, and what runs them. That
 # is a file, or a step of `.ci/long`. Those do not read the pages, so they may differ in details.
 ELSEWHERE = [
     ("arbitrate.md", 'unit="qctl-run@', "tests/labs/arbitrate-units-lab"),
     ("arbitrate.md", 'systemctl edit "$unit"', "tests/labs/arbitrate-units-lab"),
     ("arbitrate.md", 'systemctl enable --now --no-block "$unit"', "tests/labs/arbitrate-units-lab"),
+    ("arbitrate.md", f"{MOUNTING} -- qctl log create", LOG_IN_A_FILE),
+    ("arbitrate.md", f"{MOUNTING} --log", LOG_IN_A_FILE),
     ("pacemaker.md", "pcs stonith create disks fence_qctl", "tests/labs/pacemaker-lab"),
     ("pacemaker.md", "pcs resource create quorum ocf:qctl:QuorumDisk", "tests/labs/pacemaker-lab"),
     ("pacemaker.md", "pcs constraint colocation add db with quorum", "tests/labs/pacemaker-lab"),

@@ -279,6 +279,19 @@ def life_of_a_service(
     compare(re.sub(r"(?m)^\d[\d-]*", "", sample), re.sub(r"(?m)^\d[\d-]*", "", printed))
 
 
+@follows("arbitrate.md#move-a-log")
+def move_of_a_log(lab: Lab, move: Command) -> None:
+    arbitrate = "qctl arbitrate /dev/mapper/{} --node 1 --log disk --again -- db-server"
+    lab.run("a", "qctl log create /dev/mapper/quorum")
+    owner = lab.start("a", arbitrate.format("quorum"))
+    old_epoch = lab.service(1)[2]
+    owner.stop()
+    lab.run("a", move)
+    lab.run("b", arbitrate.format("quorum"), code=113, prints="retired")
+    lab.start("b", arbitrate.format("larger"))
+    expect(lab.service(2)[2] > old_epoch, "QCTL_EPOCH has kept rising")
+
+
 # ---------------------------------------------------------------- library.md and the crates
 
 

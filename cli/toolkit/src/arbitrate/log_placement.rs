@@ -30,7 +30,7 @@ const SHARED_FS_MAGICS: [i64; 13] = [
 /// FUSE is shared as GlusterFS or virtiofs, and local if it has a block device, as NTFS does.
 const FUSE_MAGIC: i64 = 0x6573_5546;
 
-/// Checks the place of the log. The nodes of an emulated disk, and simulated hosts, share all files.
+/// Checks the place of the log. Simulated hosts, and the nodes of an emulated disk, share files.
 pub(super) fn check(args: &Args, disk: &Disk, is_simulated_host: bool) -> Result<(), Failure> {
     let is_emulated = (disk.paths.iter()).all(|path| path.way == AccessMethod::Emulated);
     match (&args.log, &args.mount) {
@@ -113,6 +113,32 @@ fn is_local_file(path: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[derive(clap::Parser)]
+    struct Line {
+        #[command(flatten)]
+        args: Args,
+    }
+
+    #[test]
+    fn local_file_serves_only_below_the_mount_or_beside_an_emulated_disk() {
+        let root = std::env::temp_dir().join(format!("qctl-local-log-{}", std::process::id()));
+        std::fs::create_dir_all(&root).unwrap();
+        std::fs::write(root.join("log"), "").unwrap();
+        let (dir, options) = (root.display(), scsi::disk::Options::default());
+        let mut disk = scsi::disk::open(&format!("emu:{dir}/q?nexus=a"), &options).unwrap();
+        let accepts = |disk: &Disk, mount: &str| {
+            let line = format!("arbitrate DISK --log {dir}/log {mount}");
+            let line = <Line as clap::Parser>::parse_from(line.split_whitespace());
+            check(&line.args, disk, false).is_ok()
+        };
+        assert!(accepts(&disk, ""));
+        disk.paths[0].way = AccessMethod::SgIo;
+        assert!(!accepts(&disk, ""));
+        assert!(!accepts(&disk, "--mount /dev/data:/srv/q"));
+        assert!(accepts(&disk, &format!("--mount /dev/data:{dir}")));
+        std::fs::remove_dir_all(root).unwrap();
+    }
 
     #[test]
     fn file_is_below_a_mount_point_whatever_links_lead_there() {
