@@ -356,7 +356,7 @@ impl<S: Storage> Reading<'_, S> {
         self.check(part, offset, bytes.into(), |it| Sums::of(seed, it) == sums)
     }
 
-    /// Returns another owner's claim in `count` adjacent places, unless its epoch is an earlier one.
+    /// Returns another owner's claim of this or a later epoch, from `count` adjacent places.
     fn rival_at(&self, first: u64, count: u64) -> Option<Rival> {
         let (own, guards) = (&self.roots.superblock, self.log.shared.guards);
         let spacing = own.format.superblock_spacing();

@@ -69,8 +69,8 @@ pub(crate) fn read_newest_superblock<S: Storage>(
     Err(OpenError::NoSuperblock { remains })
 }
 
-/// Like [`read_newest_superblock`], for a reader that may claim the log. If both copies of a bank in
-/// the next epoch's slot are damaged, they may have been a claim, whose epoch must not be repeated.
+/// Like [`read_newest_superblock`], for a reader that may claim the log. If both copies of a bank
+/// in the next epoch's slot are damaged, they may have been a claim, whose epoch is then skipped.
 pub(crate) fn read_superblock_to_follow<S: Storage>(
     storage: &S,
     guards: Guards,

@@ -2,8 +2,8 @@
 //!
 //! On some arrays, registering one path admits the writes of another. If a term ends with a write
 //! that is neither fenced nor drained, the node's next term would let that write land, many epochs
-//! later. So no arbiter starts until the path responds, or the target must have dropped it. The file
-//! also exists while a write is in flight, which is lost if the process is killed.
+//! later. So no arbiter starts until the path responds, or the target must have dropped it. The
+//! file also exists while a write is in flight, which is lost if the process is killed.
 
 use super::Settings;
 use super::names::file_name;

@@ -82,7 +82,8 @@ impl Builder {
     }
 
     /// Lets the first leader create the log, at the start of the disk. Its range and the
-    /// disk's last mebibyte must contain only zeros. Any number of nodes may set this.
+    /// disk's last mebibyte must contain only zeros. Any number of nodes may set this. A host
+    /// that has seen the log on this disk never creates it again.
     pub fn create_log_if_blank(mut self) -> Self {
         self.creates_log = true;
         self
