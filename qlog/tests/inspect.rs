@@ -405,7 +405,7 @@ fn extract_fails_when_superblocks_were_lost() {
 }
 
 #[test]
-fn a_lost_epoch_is_corruption_even_if_the_log_opens() {
+fn any_segment_of_a_lost_epoch_refuses_the_log() {
     let storage = new_region();
     claim(&storage, 1).append_durable(b"a record").unwrap();
     let mut image = storage.image();
@@ -420,7 +420,7 @@ fn a_lost_epoch_is_corruption_even_if_the_log_opens() {
     image[start..end].copy_from_slice(&storage.image()[start..end]);
 
     let inspection = inspect_quietly(&MemoryStorage::from_image(image, 4096));
-    assert!(inspection.refused.is_none(), "{:?}", inspection.refused);
+    assert!(matches!(inspection.refused, Some(OpenError::Corrupt(_))));
     let parts = unhealthy_parts(&inspection);
     let [(name, Health::Corrupt { why, .. })] = &parts[..] else {
         panic!("{parts:?}");

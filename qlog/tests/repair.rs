@@ -276,10 +276,13 @@ fn neither_a_successor_nor_another_log_is_repaired() {
             disk.0
                 .alter(|image| image.copy_from_slice(&small().0.0.image()));
         } else {
-            claim(&disk);
             disk.spoil_record(13);
         }
-        let (damage, before) = (find_damage(&log).unwrap(), disk.0.image());
+        let damage = find_damage(&log).unwrap();
+        if !is_replaced {
+            replace(&disk).unwrap();
+        }
+        let before = disk.0.image();
         repair(&log, &damage, Some((Lsn(RECORDS), &state(RECORDS)))).unwrap_err();
         assert!(disk.0.image() == before);
     }

@@ -197,6 +197,12 @@ fn new_log_continues_after_the_highest_epoch_found() {
     claim(&storage).append_durable(b"of epoch 8").unwrap();
     lose_superblocks_of(&storage, 8 % 4);
     assert!(is_corrupt(&storage));
+    // The damage may hide a whole round of slots.
+    assert_eq!(epoch_after(&storage), (12, 13));
+    let copies = inspect(&storage, &mut |_, _| {}).superblocks;
+    for copy in copies.iter().filter(|copy| copy.slot == 0) {
+        storage.alter(|image| image[usize::try_from(copy.offset).unwrap()..][..4096].fill(0));
+    }
     assert_eq!(epoch_after(&storage), (9, 10));
 }
 

@@ -2,7 +2,7 @@
 //! replay and accept writes.
 //!
 //! Each `.hex` file is a 512 KiB region. Each line has an offset and the bytes at that offset. All
-//! other bytes are zero. The first release wrote these files, so they must never be regenerated.
+//! other bytes are zero. Released versions wrote these files, so they must never be regenerated.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 use qlog::inspect::inspect;
@@ -19,6 +19,9 @@ const KILLED_OWNER_LOG_HEX: &str = include_str!("killed.hex");
 const PARKED_LOG_HEX: &str = include_str!("parked.hex");
 /// A log that was filled without a checkpoint.
 const FULL_LOG_HEX: &str = include_str!("full.hex");
+
+/// A log without records that `qctl log move` of version 0.2.0 has retired.
+const RETIRED_LOG_HEX: &str = include_str!("retired.hex");
 
 /// Returns the expected contents of record `lsn`.
 fn record(lsn: u64) -> Vec<u8> {
@@ -112,6 +115,19 @@ fn parked_log_is_recognized() {
     assert_eq!(found.owner(), Owner { node: 2, key: 7 });
     assert!(found.is_clean() && found.parked().is_some());
     assert_eq!(found.cluster().name, "alpha");
+}
+
+#[test]
+fn retired_log_stays_retired() {
+    let region = region_from_hex(RETIRED_LOG_HEX);
+    let refusal = open(Arc::clone(&region), &mut ()).unwrap_err().to_string();
+    assert_eq!(
+        refusal,
+        "this log is retired: it was moved to the log 2adf89f46b20a9851e9a4afb0a0c9adb"
+    );
+    let inspection = inspect(&region, &mut |_, _| {});
+    assert!(inspection.is_good());
+    assert_eq!(inspection.log.unwrap().next, Some(Lsn(1)));
 }
 
 #[test]

@@ -22,8 +22,8 @@ enum Link {
     /// An ALUA port that accepts reservation commands, but no I/O.
     Standby,
     CutAtNextWrite,
-    /// As before, and the writer never learns of it.
-    CutAndKilledAtNextWrite,
+    /// Calls a function while each write is in flight.
+    Observed(Arc<dyn Fn() + Send + Sync>),
     /// Nothing passes. The write that was in flight may still be delivered.
     Cut(Option<(Cdb, Vec<u8>)>),
 }
@@ -45,10 +45,9 @@ impl Device for Cable {
                 *link = Link::Cut(Some((*cdb, bytes.to_vec())));
                 Err(DeviceError::TimedOut)
             }
-            (Link::CutAndKilledAtNextWrite, Write { .. }, Data::Out(bytes)) => {
-                *link = Link::Cut(Some((*cdb, bytes.to_vec())));
-                drop(link);
-                std::panic::resume_unwind(Box::new("killed"))
+            (Link::Observed(observe), Write { .. }, data) => {
+                observe();
+                self.0.execute(cdb, data, bound)
             }
             (Link::Standby, Read { .. } | Write { .. } | TestUnitReady, _) => Ok(Completion {
                 status: Status::CHECK_CONDITION,
@@ -210,14 +209,26 @@ fn only_a_kill_during_a_write_holds_back_the_next_term() {
         let san = San::new();
         let (mut owner, lun, ownership) = san.own();
         let log = continue_log(&lun, &ownership, 0);
-        if is_writing {
-            san.set(0, Link::CutAndKilledAtNextWrite);
-            let write = std::panic::AssertUnwindSafe(|| log.append_durable(b"lost"));
-            std::panic::catch_unwind(write).unwrap_err();
-        } else {
-            san.set(0, Link::Cut(None));
-        }
+        // A kill during the write would leave the files that exist at that moment.
+        let (directory, files) = (
+            san.world.settings(1).runtime_dir,
+            Arc::new(Mutex::new(Vec::new())),
+        );
+        let seen = Arc::clone(&files);
+        let observe = move || {
+            let paths = std::fs::read_dir(&directory)
+                .unwrap()
+                .map(|it| it.unwrap().path());
+            let read = paths.filter_map(|path| Some((std::fs::read(&path).ok()?, path)));
+            *seen.lock().unwrap() = read.collect();
+        };
+        san.set(0, Link::Observed(Arc::new(observe)));
+        log.append_durable(b"in flight").unwrap();
+        san.set(0, Link::Cut(None));
         drop((owner.stop_feeding(), log, lun));
+        for (bytes, path) in files.lock().unwrap().iter().filter(|_| is_writing) {
+            std::fs::write(path, bytes).unwrap();
+        }
         let (disk, lun) = san.open();
         let started = Arbiter::start_on_disk(disk, Some(&lun), san.world.settings(1));
         let refusal = started

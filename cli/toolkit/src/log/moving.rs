@@ -163,7 +163,9 @@ impl<'a> Move<'a> {
             };
             let sizing = salvage::size_copy(wish, &args.to, self.format, self.from.bytes);
             let consent = Consent {
-                vouches: Some(format!("the log on {old} will never accept an owner again")),
+                vouches: Some(format!(
+                    "after this move, {old} will never accept an owner again"
+                )),
                 ..args.consent.clone()
             };
             let remark = Some(format!("for {old}: {steps}"));
