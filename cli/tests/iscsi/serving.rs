@@ -93,16 +93,18 @@ fn the_arguments_of_a_supervised_command_may_have_a_password() {
 #[test]
 fn names_may_have_capitals_and_underscores() {
     let initiator = "iqn.2026-01.test:Host_1";
-    let disk = Disk::serve_with_qctl(&["--iqn=iqn.2026-01.test:NAS-1", "--allow", initiator]);
+    let disk = Disk::serve_with_qctl(&["--allow", initiator]);
     let pr = |initiator: &str, words: &[&str]| {
         let line = [&["--initiator", initiator, "disk", "pr"], words].concat();
         let (code, document, stderr) = disk.hosts.run(1, &line);
         assert_eq!(code, Some(0), "{line:?}: {document} {stderr}");
     };
-    pr(initiator, &["register", &disk.url, "--key=0xa"]);
+    let (start, end) = disk.url.rsplit_once(':').unwrap();
+    let url = format!("{start}:{}", end.to_uppercase());
+    pr(initiator, &["register", &url, "--key=0xa"]);
     // Without --key, the host must recognise its own registration.
-    pr(initiator, &["reserve", &disk.url, "--type=we"]);
-    let escaped = disk.url.replace(":NAS", "%3ANAS");
+    pr(initiator, &["reserve", &url, "--type=we"]);
+    let escaped = format!("{start}%3A{end}");
     pr(&initiator.to_lowercase(), &["release", &escaped]);
 }
 

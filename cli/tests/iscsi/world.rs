@@ -123,7 +123,7 @@ impl Disk {
             .stderr(Stdio::null());
         let server = RunningProcess::spawn(tgtd);
         let admin = |args: &str| tgtadm(&hosts, args);
-        let name = "iqn.2026-01.test:Tgt_1";
+        let name = "iqn.2026-01.test:Tgt-1";
         until("tgtd to listen", || {
             admin(&format!("--op new --mode target --tid 1 -T {name}")).then_some(())
         });
