@@ -2,6 +2,7 @@
 
 use super::evidence;
 use crate::arbitrate::node_number::DefaultNode;
+use crate::arbitrate::outcome::refusal_error;
 use crate::arbitrate::quorum_log::LogLocation;
 use crate::arbitrate::setup;
 use crate::common::Context;
@@ -17,11 +18,11 @@ use qlog::{Cluster, Epoch, Inactive, OpenError, Root};
 use quorum_arbiter::internal::classify::Contents;
 use quorum_arbiter::internal::setup::{OPEN_TIMEOUT, SetupError, unique_name};
 use quorum_protocol::arbitration::internal::retime::{Goal, Guards, Survey};
-use quorum_protocol::arbitration::{KeyParts, Mode, NodeNumber};
+use quorum_protocol::arbitration::{KeyParts, Mode, NodeNumber, Refused};
 use quorum_protocol::times::internal::{Choice, Profile, describe_label, from_label};
 use quorum_protocol::times::{Demand, Times};
 use scsi::disk::Disk;
-use scsi::reservation::{Key, PersistentState, Verb};
+use scsi::reservation::{Answer, Key, PersistentState, Verb};
 use std::path::{Path, PathBuf};
 
 /// The beginning of the name in an election's log.
@@ -267,6 +268,10 @@ fn survey(root: &Root, disk: &mut Disk, mode: Mode) -> Result<Survey, Failure> {
         Mode::Spc2 => PersistentState::default(),
         Mode::Persistent => {
             scsi::internal::read_state(&mut disk.paths, OPEN_TIMEOUT).map_err(|answer| {
+                if answer == Answer::Unsupported {
+                    let refused = Refused::Unsupported("persistent reservations".into());
+                    return refusal_error(&disk.name, &refused);
+                }
                 Failure::from_answer(&Verb::ReadState, &answer, &disk.name).unwrap_or_else(|| {
                     let next = format!("qctl disk show {}", quoted(&disk.name));
                     Failure::new(Exit::Transport, "cannot read the reservation", next)
