@@ -1,7 +1,7 @@
 //! Crosses every way to a disk with every hazard that the served disk can play. No way is given an
 //! option that names a risk.
 
-use super::world::{Hosts, RunningProcess};
+use super::world::{Hosts, RunningProcess, own_target_name};
 use quorum::arbiter::{Arbiter, ArbiterEvent, Settings};
 use quorum::election::{Election, State, StateError};
 use quorum_core::arbitration::{Config, Event, Mode, NodeNumber};
@@ -10,6 +10,7 @@ use scsi::disk::{Options, Purpose};
 use scsi::reservation::{Key, ReservationType};
 use scsi::{Access, SharedDisk};
 use std::io::Write;
+use std::net::TcpListener;
 use std::os::unix::fs::FileExt;
 use std::process::{Command, Stdio};
 
@@ -83,13 +84,17 @@ const fn expected(hazard: Hazard, way: Way) -> Cell {
         }
         (Hazard::NoBarrier, Way::QuorumDisk | Way::Election) => Refused("accept_no_barrier"),
         (Hazard::NoBarrier, Way::Arbiter) => Refused("no barrier"),
-        (Hazard::NoBarrier, Way::SharedDisk | Way::FenceAgent) => Refused("RESET"),
+        (Hazard::NoBarrier, Way::SharedDisk | Way::FenceAgent) => Refused("switch the victim off"),
 
         // These two admit every host that has a key, and exist to fence such file systems.
         (Hazard::SharedContent, Way::SharedDisk | Way::FenceAgent) => Works,
+        // The disk begins with the log, so the signature is only the log's data.
+        (Hazard::SharedContent, Way::Retime) => Works,
         (Hazard::SharedContent, _) => Refused("VMFS"),
 
-        (Hazard::ForeignOwner, Way::Cluster) => Refused("key"),
+        (Hazard::ForeignOwner, Way::Cluster | Way::SharedDisk | Way::FenceAgent) => {
+            Refused("qctl disk show")
+        }
         (Hazard::ForeignOwner, _) => Refused("abc"),
 
         // These two start nothing, and fence only a key that they find on the disk.
@@ -175,7 +180,7 @@ impl<'a> Scene<'a> {
     fn new(hosts: &'a Hosts, name: &str, portal: &str, hazard: Hazard, way: Way) -> Self {
         let file = hosts.file(name);
         let mut serve = hosts.qctl(0, &["target", "serve", "--size=8MiB", "--listen", portal]);
-        serve.arg(hosts.own_target_name()).arg("--file").arg(&file);
+        serve.arg(own_target_name()).arg("--file").arg(&file);
         serve.arg(match hazard {
             Hazard::OnlyScsi2 => "--fault=PR-IN: sense 05/20/00; PR-OUT: sense 05/20/00",
             Hazard::NoAptpl => "--behaviour=tgt",
@@ -204,7 +209,7 @@ impl<'a> Scene<'a> {
             file.write_all_at(b"\x0d\xd0\x01\xc0", 1 << 20).unwrap();
         }
         if hazard == Hazard::ForeignOwner {
-            let stranger = SharedDisk::open(&scene.url, &access(3)).unwrap();
+            let stranger = SharedDisk::open(&scene.url, &scene.access(3)).unwrap();
             let mut stranger = stranger.register(Key::new(0xabc).unwrap()).unwrap();
             stranger.reserve(ReservationType::WriteExclusive).unwrap();
         }
@@ -220,7 +225,11 @@ impl<'a> Scene<'a> {
             Way::Election => self.election().map_err(|error| error.to_string()),
             Way::Arbiter => self.arbiter(),
             Way::Cluster => {
-                self.qctl("cluster create alpha --name=a --address=127.0.0.1:0 --disk DISK --yes")
+                let free = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
+                let address = free.unwrap();
+                self.qctl(&format!(
+                    "cluster create alpha --name=a --address={address} --disk DISK --yes"
+                ))
             }
             Way::SharedDisk => self.shared_disk().map_err(|error| error.to_string()),
             Way::FenceAgent => {
@@ -267,8 +276,13 @@ impl<'a> Scene<'a> {
         Err(Vec::from_iter(text.split_whitespace()).join(" "))
     }
 
+    fn access(&self, host: u8) -> Access {
+        let locks = self.hosts.file(&format!("locks-{host}"));
+        Access::new().initiator(initiator(host)).lock_dir(locks)
+    }
+
     fn election(&self) -> Result<(), quorum::election::Error> {
-        let builder = Election::builder(&self.url, "jobs", 1).access(access(1));
+        let builder = Election::builder(&self.url, "jobs", 1).access(self.access(1));
         let builder = builder.profile_named("medium").create_log_if_blank();
         builder.open::<Empty>()?.campaign().wait()?.resign().wait()
     }
@@ -300,7 +314,7 @@ impl<'a> Scene<'a> {
 
     fn shared_disk(&self) -> Result<(), scsi::DiskError> {
         let key = |host| Key::new(u64::from(host)).unwrap();
-        let join = |host| SharedDisk::open(&self.url, &access(host))?.register(key(host));
+        let join = |host| SharedDisk::open(&self.url, &self.access(host))?.register(key(host));
         let mut own = join(1)?;
         own.reserve(ReservationType::WriteExclusiveRegistrantsOnly)?;
         let _victim = join(2)?;
@@ -310,10 +324,6 @@ impl<'a> Scene<'a> {
 
 fn initiator(host: u8) -> String {
     format!("iqn.2026-01.test:host-{host}")
-}
-
-fn access(host: u8) -> Access {
-    Access::new().initiator(initiator(host))
 }
 
 #[derive(Default)]

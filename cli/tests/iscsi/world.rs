@@ -4,9 +4,17 @@ use crate::folder::Folder;
 use crate::lateness::retry_timing_option;
 pub(crate) use crate::running::{RunningProcess, until};
 use serde_json::Value;
+use std::hash::{BuildHasher, RandomState};
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+
+/// Returns the option for a target name that no other thread's disks have. Contenders remember
+/// which disk a URL has led to, and a later test may get the same port.
+pub(crate) fn own_target_name() -> String {
+    thread_local!(static NUMBER: u64 = RandomState::new().hash_one(()));
+    format!("--iqn=iqn.2026-01.test:{:x}", NUMBER.with(|it| *it))
+}
 
 /// The directory that holds the files of a test's hosts.
 pub(crate) struct Hosts(Folder);
@@ -33,13 +41,6 @@ impl Hosts {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         command
-    }
-
-    /// Returns the option for a target name that no other test has. Contenders remember which disk
-    /// a URL has led to, and a later test may get the same port.
-    pub(crate) fn own_target_name(&self) -> String {
-        let folder = self.0.0.file_name().unwrap().display();
-        format!("--iqn=iqn.2026-01.test:{folder}")
     }
 
     /// Runs `qctl` to completion, and returns its exit code, document and stderr.
@@ -91,7 +92,7 @@ impl Disk {
         serve
             .arg(format!("--file={}", file.display()))
             .arg("--listen=127.0.0.1:0")
-            .arg(hosts.own_target_name())
+            .arg(own_target_name())
             .args(args);
         let mut server = RunningProcess::spawn(serve);
         let url = server.until("listening")["url"]
