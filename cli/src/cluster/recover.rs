@@ -38,9 +38,9 @@ const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 #[command(after_help = "\
 Examples:
   systemctl stop qctl          on every machine
-  qctl disk pr clear DISK --unregistered --holder-times PROFILE --yes
-      removes the last owner's keys, if you keep the same disk; on the last
-      owner itself, omit --unregistered if it refuses
+  qctl disk pr clear DISK --unregistered --holder-times default --yes
+      removes the last owner's keys, if you keep the same disk; name the
+      cluster's profile, and on the last owner omit --unregistered if it refuses
   qctl cluster recover --yes   on the node whose copy you recover from
   qctl cluster start           then on the others
   qctl cluster recover --disk /dev/disk/by-id/wwn-0x6001405abc99 --yes

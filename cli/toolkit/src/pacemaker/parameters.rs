@@ -40,7 +40,7 @@ pub(super) struct Args {
     /// Has no effect, because APTPL is on wherever a disk has it
     #[arg(short = 'a', long, hide = true)]
     aptpl: bool,
-    /// Print every command that is sent, as --trace does
+    /// Print every command that is sent to a disk
     #[arg(short = 'v', long)]
     pub(super) verbose: bool,
     /// All nodes of the cluster, by name or as 0xKEY [default: those that Pacemaker lists]
