@@ -9,6 +9,7 @@ use super::units::{name_of, tag_of, unknown_spec};
 use super::{MonitorEvent, Monitors, ResourceContext};
 use crate::base::evidence::Probes;
 use quorum_arbiter::host::now;
+use quorum_core::Instant;
 use quorum_core::ids::{Epoch, Mode, Position};
 use quorum_core::resource::{Found, News, Order, Unit};
 use quorum_core::times::{ClusterTimes, Profile};
