@@ -245,8 +245,8 @@ fn new_resource_starts_only_when_it_runs_on_no_other_node() {
     let world = World::cluster(&["a", "b"]);
     fs::write(world.file("b.runs"), "").unwrap();
     let group = file_group(&world, "").replace(", 'c'", "");
-    apply(&world, "a", group, &["--yes"]);
-    wait_for_problem(&world, "waits for daemon to stop on b", true);
+    apply(&world, "a", group, &["--yes", "--wait=0"]).done();
+    wait_for_problem(&world, "waiting for daemon to stop on b", true);
     wait_for_problem(&world, "shop.daemon runs on b without its group", true);
     assert!(!world.file("a.runs").exists());
     fs::remove_file(world.file("b.runs")).unwrap();
@@ -281,7 +281,7 @@ fn stray_blocks_a_move_and_a_failover_unless_it_is_only_reported() {
     until("the failover to wait", || {
         let problems = world.run_line("c", "status").document["problems"].to_string();
         problems
-            .contains("waits for daemon to stop on b")
+            .contains("waiting for daemon to stop on b")
             .then_some(())
     });
     assert!(!world.file("c.runs").exists());

@@ -5,11 +5,9 @@ use super::validator::{Validated, Validator, apply_settings, check_new_name, ref
 use super::{NewResource, Setting, Verb, code};
 use crate::database::{Database, Effect, Key, Value};
 use crate::health_check::CHECK_OPTIONS;
-use crate::kinds::{LAUNCH_PARAMETERS, TypeFacts};
+use crate::kinds::{COMMAND, LAUNCH_PARAMETERS, TypeFacts};
 use crate::level::Level;
-use crate::views::{
-    Edit, FieldWriter, Group, check_name, fields_of, form_of, is_resource_setting, key,
-};
+use crate::views::{Edit, Group, check_name, fields_of, form_of, is_resource_setting, key};
 
 /// The similarity above which a name is suggested as a correction. 1 means identical.
 const SIMILARITY_MIN: f64 = 0.7;
@@ -86,7 +84,7 @@ impl Validator<'_> {
             return Ok(());
         }
         let fields = fields_of("resources").iter();
-        let fields = fields.filter(|field| field.by == FieldWriter::People);
+        let fields = fields.filter(|field| is_resource_setting(COMMAND.name, field.name));
         let known = fields.map(|field| field.name).chain(COMMAND_PARAMETERS);
         let known: Vec<&str> = known.chain(LAUNCH_PARAMETERS).collect();
         let present = self.views().groups.get(group);

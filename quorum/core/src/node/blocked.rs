@@ -7,6 +7,7 @@
 //!   [`REPLY_WAIT`], so an agent that hangs delays no failover;
 //! * a resource that has started here restarts in any case.
 
+use super::report::AgentReplies;
 use super::{Node, Now};
 use crate::Instant;
 use crate::ids::Position;
@@ -73,31 +74,29 @@ impl Node {
 
     fn blocked_resources(&self, views: &Views) -> BTreeSet<(String, String)> {
         let mut blocked = BTreeSet::from_iter(self.blocks.failed.iter().cloned());
-        for (node, state) in self.states.all.iter().filter(|(node, _)| **node != self.me) {
-            let Some(agents) = &state.findings.agents else {
+        let waiting = &self.blocks.waiting;
+        let mut replies = (self.states.all.values()).flat_map(|state| &state.findings.agents);
+        if waiting.is_empty() && replies.all(|agents| agents.running.is_empty()) {
+            return blocked;
+        }
+        let no_replies = AgentReplies::default();
+        for other in self.membership.others().filter(|other| other.member) {
+            let state = self.states.all.get(&other.node);
+            let state = state.filter(|state| other.life.is_none_or(|life| life == state.life));
+            // A node that has just joined has yet to send its first report.
+            let Some(agents) = state.map_or(Some(&no_replies), |one| one.findings.agents.as_ref())
+            else {
                 continue;
             };
-            let waiting = self.blocks.waiting.iter();
-            let unasked = waiting.filter(|(_, (added, _))| agents.asked_up_to < *added);
-            let mut open = unasked
-                .map(|(key, _)| key)
-                .chain(&agents.running)
-                .peekable();
-            let is_online = || {
-                let mut others = self.membership.others();
-                others.any(|one| {
-                    one.node == *node
-                        && one.member
-                        && one.life.is_none_or(|life| life == state.life)
-                })
+            let unasked = waiting
+                .iter()
+                .filter(|(_, (added, _))| agents.asked_up_to < *added);
+            let open = unasked.map(|(key, _)| key).chain(&agents.running);
+            let blocks = |(group, resource): &&(String, String)| {
+                let group = views.groups.get(group);
+                group.is_some_and(|group| group.is_blocked_by_stray(views, resource))
             };
-            if open.peek().is_some() && is_online() {
-                let blocks = |(group, resource): &&(String, String)| {
-                    let group = views.groups.get(group);
-                    group.is_some_and(|group| group.is_blocked_by_stray(views, resource))
-                };
-                blocked.extend(open.filter(blocks).cloned());
-            }
+            blocked.extend(open.filter(blocks).cloned());
         }
         blocked
     }

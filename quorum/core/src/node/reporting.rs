@@ -1,6 +1,6 @@
 //! Assembles this node's report, and lets the driver read the reports of all nodes.
 
-use super::report::{Findings, NodeReport};
+use super::report::{AgentReplies, Findings, NodeReport};
 use super::{Node, Now};
 use crate::compat::pseudo_groups::endpoint_named;
 use crate::copies::internal::MoveLosses;
@@ -19,6 +19,9 @@ pub trait Reporting {
 
     /// Sets what this node can reach and use.
     fn set_findings(&mut self, now: Now, findings: Findings);
+
+    /// Sets [`Findings::agents`], which [`Self::set_findings`] leaves unchanged.
+    fn set_agent_replies(&mut self, now: Now, replies: AgentReplies);
 
     /// Sets [`Findings::move_losses`], which [`Self::set_findings`] leaves unchanged.
     fn set_move_losses(&mut self, now: Now, losses: BTreeMap<String, MoveLosses>);
@@ -52,6 +55,13 @@ impl Reporting for Node {
         self
     }
 
+    fn set_agent_replies(&mut self, now: Now, replies: AgentReplies) {
+        if self.findings.agents.as_ref() != Some(&replies) {
+            self.findings.agents = Some(replies);
+            self.propagate_outputs(now);
+        }
+    }
+
     fn set_move_losses(&mut self, now: Now, losses: BTreeMap<String, MoveLosses>) {
         if self.findings.move_losses != losses {
             self.findings.move_losses = losses;
@@ -61,6 +71,7 @@ impl Reporting for Node {
 
     fn set_findings(&mut self, now: Now, mut findings: Findings) {
         findings.move_losses.clone_from(&self.findings.move_losses);
+        findings.agents.clone_from(&self.findings.agents);
         if self.findings != findings {
             self.findings = findings;
             self.propagate_outputs(now);

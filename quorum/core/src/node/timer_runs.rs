@@ -22,7 +22,7 @@ impl Node {
                 state.findings.timer_runs.iter().map(move |run| (node, run))
             });
         let orders = reported.filter_map(|(node, ((group, name), at_s))| {
-            let assigned = views.groups.get(group)?;
+            let assigned = views.groups.get(group).filter(|one| !one.deleting)?;
             // A timer also elapses while its group is frozen, but then its job does not run.
             let is_holder = views.nodes.get(assigned.node()?)?.number == *node;
             let is_new = assigned.resources.get(name)?.last_run_s() < Some(*at_s);
@@ -31,7 +31,7 @@ impl Node {
                 about: key(&["groups", group]),
                 effects: vec![Effect::Set(field, i64::from(*at_s).into())],
                 who: "placement",
-                reason: format!("{group}.{name} has missed no run so far"),
+                reason: format!("recorded the last run of {group}.{name}"),
             })
         });
         orders.collect()

@@ -98,6 +98,7 @@ impl<'a> Board<'a> {
             && group.requirements().next().is_none()
             && group.adoption_node().is_none()
             && !group.is_on_quorum_disk()
+            && !group.may_be_blocked_by_stray()
             && seen.is_none_or(|seen| seen.unable.is_empty())
     }
 

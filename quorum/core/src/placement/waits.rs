@@ -76,11 +76,10 @@ impl Board<'_> {
     /// Keeps a group from being stopped for a move to a node on which a stray would block it.
     pub(super) fn stray_obstacle(&self, group: &Group, node: &str) -> Option<Obstacle> {
         let is_move = |from: &&str| *from != node && self.seen.is_member(from);
-        group.node().filter(is_move)?;
         group
-            .resources
-            .values()
-            .find(|one| one.added().is_some() || one.own_stray_rule().is_some())?;
+            .node()
+            .filter(is_move)
+            .filter(|_| group.may_be_blocked_by_stray())?;
         let wait = self.waits_for_stray(group, node)?;
         Some(Obstacle::Unable(format!("it would wait for {wait}")))
     }

@@ -55,6 +55,12 @@ impl StrayRule {
 }
 
 impl Group {
+    /// Returns whether any resource can have [`StrayRule::Block`]. This is quick.
+    pub(crate) fn may_be_blocked_by_stray(&self) -> bool {
+        let mut resources = self.resources.values();
+        resources.any(|one| one.added().is_some() || one.own_stray_rule().is_some())
+    }
+
     /// Returns whether a stray of `resource` would keep it from starting.
     pub(crate) fn is_blocked_by_stray(&self, views: &Views, resource: &str) -> bool {
         let resource = self.resources.get(resource).filter(|one| one.wanted);

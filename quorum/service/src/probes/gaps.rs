@@ -138,7 +138,6 @@ impl Part for ReachabilityGaps {
             gaps: found,
             is_https_down,
             timer_runs: self.timer_runs.poll(cx, wait),
-            agents: Some(sources.strays.agent_replies().clone()),
             ..Findings::default()
         };
         self.standby.poll(cx, sources.disks, wait, &mut findings);

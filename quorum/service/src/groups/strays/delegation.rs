@@ -96,6 +96,7 @@ fn search_group(group: &Group, report: &GroupReport) -> Vec<Fault> {
             };
             Some(Fault {
                 resource: format!("{}.{}", group.name, one.name),
+                has_agent: false,
                 symptom: Symptom::Delegates {
                     by: found.by,
                     instead: found.instead,

@@ -6,19 +6,20 @@ mod inventory;
 mod replies;
 
 use super::adoption::Adoption;
-use crate::base::Context;
 use crate::base::conditions::reported::stray::Fault;
 use crate::base::event_text::new_event;
 use crate::base::evidence::Evidence;
 use crate::base::node_faults::{NodeFault, Reporter};
 use crate::base::schedule::{Part, Results, Topics, Wait};
+use crate::base::{Context, clock};
 use delegation::Delegations;
 use inventory::{Inventory, User};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::internal::Probe;
 use quorum_core::internal::Timed;
-use quorum_core::node::internal::AgentReplies;
+use quorum_core::level::Level;
+use quorum_core::node::internal::Reporting;
 use quorum_core::placement::Gap;
 use quorum_core::resource::internal::{ProbeAction, Prober, Sighting, may_be_running};
 use quorum_resources::kinds::internal::{probe_agent, probe_service};
@@ -59,10 +60,6 @@ impl Strays {
             leased_at: None,
             gaps: Vec::new(),
         }
-    }
-
-    pub(crate) const fn agent_replies(&self) -> &AgentReplies {
-        &self.replies.report
     }
 
     fn find_gaps(&self) -> impl Iterator<Item = (Gap, String)> {
@@ -156,14 +153,19 @@ impl Part for Strays {
         }
         self.expect_results(cx);
         let faults = self.prober.strays().iter().filter_map(|(work, stray)| {
-            Some(Fault::of(self.inventory.main_user(work)?.name(), stray))
+            let user = self.inventory.main_user(work)?;
+            Some(Fault::of(user.name(), stray, !user.is_unit))
         });
         cx.node_faults
             .set(Reporter::Strays, faults.map(NodeFault::Stray));
         self.delegations.poll(cx, wait);
         let gaps = Vec::from_iter(self.find_gaps());
-        let has_news = self.replies.update(&self.prober, &self.inventory);
-        cx.changed |= Topics::GAPS.only_if(has_news || gaps != self.gaps);
+        let replies = self.replies.update(&self.prober, &self.inventory);
+        // A joiner's first report has the oldest encoding, which would drop the replies.
+        if cx.node.views().cluster.has_level(Level::SEVEN) {
+            cx.node.set_agent_replies(clock(), replies);
+        }
+        cx.changed |= Topics::GAPS.only_if(gaps != self.gaps);
         self.gaps = gaps;
         wait.until(self.prober.timers());
         wait.on(Topics::DATABASE | Topics::STANDING | Topics::REPORTS);

@@ -11,10 +11,10 @@ const RUNNING_MAX: usize = 256;
 
 #[derive(Default)]
 pub(super) struct Replies {
-    pub(super) report: AgentReplies,
+    asked_up_to: Position,
     /// The change that added the newest resource.
     newest: Position,
-    /// The work of the resources that were added after the position in the report.
+    /// The work of the resources that were added after `asked_up_to`.
     unasked: BTreeSet<String>,
 }
 
@@ -22,14 +22,14 @@ impl Replies {
     /// Follows a piece of work that is new or has changed.
     pub(super) fn follow(&mut self, work: &str, inventory: &Inventory) {
         let added = inventory.users(work).filter_map(|user| user.added).max();
-        if let Some(added) = added.filter(|added| *added > self.report.asked_up_to) {
+        if let Some(added) = added.filter(|added| *added > self.asked_up_to) {
             self.newest = self.newest.max(added);
             self.unasked.insert(work.to_owned());
         }
     }
 
-    /// Updates the report, and returns whether it has changed.
-    pub(super) fn update(&mut self, prober: &Prober, inventory: &Inventory) -> bool {
+    /// Returns what to report now.
+    pub(super) fn update(&mut self, prober: &Prober, inventory: &Inventory) -> AgentReplies {
         self.unasked.retain(|work| prober.awaits_probe(work));
         let users = prober
             .found_running()
@@ -38,14 +38,12 @@ impl Replies {
             .filter(|user| user.is_blocking)
             .map(|user| &user.place);
         let running = places.map(|place| (place.group.clone(), place.resource.clone()));
-        let report = AgentReplies {
-            asked_up_to: if self.unasked.is_empty() {
-                self.newest
-            } else {
-                self.report.asked_up_to
-            },
+        if self.unasked.is_empty() {
+            self.asked_up_to = self.newest;
+        }
+        AgentReplies {
+            asked_up_to: self.asked_up_to,
             running: running.take(RUNNING_MAX).collect(),
-        };
-        std::mem::replace(&mut self.report, report) != self.report
+        }
     }
 }

@@ -12,6 +12,9 @@ pub(crate) struct Fault {
     /// `GROUP.RESOURCE`.
     pub(crate) resource: String,
     pub(crate) symptom: Symptom,
+    /// Whether only an agent says that the resource runs, which may see other nodes.
+    #[serde(default)]
+    pub(crate) has_agent: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -26,7 +29,7 @@ pub(crate) enum Symptom {
 }
 
 impl Fault {
-    pub(crate) fn of(resource: String, stray: &Stray) -> Self {
+    pub(crate) fn of(resource: String, stray: &Stray, has_agent: bool) -> Self {
         let short =
             |why: &str| String::from_iter(why.chars().filter(|c| !c.is_control()).take(REASON_MAX));
         let symptom = match stray {
@@ -36,7 +39,11 @@ impl Fault {
             Stray::Unproven => Symptom::Unproven,
             Stray::Unknown(why) => Symptom::Unknown { why: short(why) },
         };
-        Self { resource, symptom }
+        Self {
+            resource,
+            symptom,
+            has_agent,
+        }
     }
 }
 
@@ -69,6 +76,10 @@ impl Describe for Fault {
     fn next_step(&self, node: &str) -> String {
         match &self.symptom {
             Symptom::Stopping => format!("make sure that {node} does not start it at boot"),
+            Symptom::Unproven if self.has_agent => format!(
+                "stop it on {node}, or if its agent sees other nodes: qctl resource set {} strays=ignore",
+                self.resource
+            ),
             Symptom::Unstoppable { .. } | Symptom::Unproven => {
                 format!("stop it on {node}, and make sure that it does not start at boot")
             }
