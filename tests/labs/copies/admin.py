@@ -417,7 +417,7 @@ class Findings(Admin):
         self.lab.ask("INSERT INTO unlogged VALUES (1)")
         self.group("restart")
         self.expect_move_refused("would lose the rows of unlogged tables")
-        self.lab.expect(self.lab.ask("SELECT n FROM unlogged") == ["1"], "an unlogged table was emptied")
+        self.lab.expect(self.lab.ask("SELECT n FROM unlogged") == ["1"], "its rows were lost")
         self.group("set", "discard_unlogged=yes")
         self.group("move")
         self.until_event("has lost the rows of unlogged tables")
