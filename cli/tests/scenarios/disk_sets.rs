@@ -91,6 +91,7 @@ fn a_node_that_was_off_during_three_replacements_finds_the_present_disks() {
         until_state(&world, "b", &disk.disk, "current");
     }
     let remove = ["cluster", "disk", "remove", &new[0].disk, &new[1].disk];
+    let remove = [&remove[..], &["--accept-old-writes"]].concat();
     let left = world.run("b", &remove).done();
     assert_eq!(left["disks"]["list"].as_array().unwrap().len(), 1);
     set_shop_value(&world, "b", "open");
