@@ -1,7 +1,7 @@
 //! What goes wrong without each guard of a set of quorum disks.
 
-use super::entry::{Entry, availability, checked_availability, safety};
-use super::run::Run::{Script, Seed};
+use super::entry::{Entry, availability, safety};
+use super::run::Run::Script;
 use super::violations;
 pub(super) use quorum_core::disks::manager::{Guard, Guards};
 
@@ -66,9 +66,10 @@ pub(super) const fn damage_without(guard: Guard) -> Entry {
         ),
 
         // Availability, speed and messages.
-        Guard::ThreeMachinesVote => {
-            checked_availability(Seed(105), violations::LOST_MACHINE_STOPS_CHANGES)
-        }
+        Guard::ThreeMachinesVote => availability(
+            Script("two_nodes_and_a_witness_survive_the_first_node"),
+            "b: seeks",
+        ),
         // b holds a disk that it cannot use, so the owner loses its majority.
         Guard::LooksBeforeTaking => availability(
             Script("nodes_that_reach_different_pairs_of_disks_have_one_owner"),

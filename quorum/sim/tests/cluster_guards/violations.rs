@@ -137,5 +137,3 @@ pub(super) const EPOCH_IS_BEHIND: Violation = by(
     "checkers/recovery",
     "* has seen epoch *, and the owner's is *",
 );
-pub(super) const LOST_MACHINE_STOPS_CHANGES: Violation =
-    by("plan", "the machines * take no change without *");
