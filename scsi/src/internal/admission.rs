@@ -18,6 +18,9 @@ use crate::reservation::{
 use std::slice;
 use std::time::Duration;
 
+/// Maximum number of times that the test key is removed from a disk that keeps it.
+const REMOVALS_MAX: u32 = 4;
+
 /// A reason not to trust a disk's reservations. Its text follows the name of the disk.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Defect {
@@ -248,8 +251,21 @@ impl PathTest {
         answer
     }
 
+    /// Removes the test key and reads back, because a key that is left would keep every node from
+    /// the disk.
     fn unregister(&self, path: &mut Path) -> Answer {
-        self.replace_key(path, Some(self.key), None, self.had_aptpl)
+        let remove = |path: &mut Path| self.replace_key(path, Some(self.key), None, self.had_aptpl);
+        let answer = remove(path);
+        for _ in 1..REMOVALS_MAX {
+            let was_ignored = matches!(answer, Answer::Done(_))
+                && read_state(slice::from_mut(path), self.timeout)
+                    .is_ok_and(|state| state.has_key(self.key));
+            if !was_ignored {
+                break;
+            }
+            let _checked_by_the_next_read = remove(path);
+        }
+        answer
     }
 
     fn replace_key(
