@@ -117,8 +117,8 @@ impl Driver {
         let can_be_loaded = || {
             // Without a module list, the driver's availability is unknown. The kernel will decide
             // at mount time.
-            let file = format!("/{}.ko", self.name);
-            read_to_string(&modules).map_or(self.is_only_choice(), |list| list.contains(&file))
+            let list = read_to_string(&modules);
+            list.map_or(self.is_only_choice(), |list| lists_module(&list, self.name))
         };
         parse_kernel_version(&release) >= self.since && (is_loaded || can_be_loaded())
     }
@@ -137,6 +137,12 @@ impl Driver {
     }
 }
 
+/// Returns whether `modules.dep` has a module, in any directory and with any compression.
+fn lists_module(list: &str, name: &str) -> bool {
+    let file = format!("{name}.ko");
+    list.split(['\n', '/']).any(|part| part.starts_with(&file))
+}
+
 /// Parses the major and minor version of a release such as `6.12.48+deb13-amd64`.
 fn parse_kernel_version(release: &str) -> (u32, u32) {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit());
@@ -152,7 +158,14 @@ pub fn first_supported_type(found: &[&'static str]) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Driver, parse_kernel_version};
+    use super::{Driver, lists_module, parse_kernel_version};
+
+    #[test]
+    fn a_module_is_found_with_or_without_a_directory() {
+        let list = "kernel/fs/ntfs3/ntfs3.ko.xz:\nxfs.ko: libcrc32c.ko\nkernel/fs/zonefs.ko:\n";
+        assert!(lists_module(list, "ntfs3") && lists_module(list, "xfs"));
+        assert!(!lists_module(list, "ntfs") && !lists_module(list, "fs"));
+    }
 
     #[test]
     fn driver_is_selected_for_the_running_kernel() {
