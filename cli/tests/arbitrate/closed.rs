@@ -97,7 +97,8 @@ fn a_successor_that_cannot_write_its_mark_leaves_the_disk_reserved() {
         world.create_log("qctl");
         let mut first = world.start(1, &["--log=disk"], &["true"]);
         assert_eq!(first.wait_for_exit().0, Some(0));
-        let options = ["--log=disk", "--fault", "at 3 WRITE: sense 03/0c/00"];
+        // The first write only tests that the parked disk refuses this node.
+        let options = ["--log=disk", "--fault", "at 4 WRITE: sense 03/0c/00"];
         let mut successor = world.start(2, &options, &["true"]);
         assert!(successor.until("log-parked")["error"].is_string());
         assert_stays_reserved(&mut successor, "released", 0);
