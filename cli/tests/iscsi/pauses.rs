@@ -17,6 +17,10 @@ fn create_log(disk: &Disk, place: &str, options: &[&str]) {
 fn start(disk: &Disk, log: &str, limit: &str) -> RunningProcess {
     let arguments = ["arbitrate", &disk.url, "--node=1", "--log", log];
     let mut command = disk.hosts.qctl(1, &arguments);
+    if log != "disk" {
+        // Only a simulated host may keep its log in a local file.
+        command.env("QCTL_HOST_FILES", disk.hosts.file("host-1"));
+    }
     command.args(retry_timing_option(&[]));
     command.args(["--freeze-for", limit, "--", "sleep", "600"]);
     let mut owner = RunningProcess::spawn(command);
