@@ -163,7 +163,7 @@ fn bench_hand_overs(group: &mut BenchmarkGroup<'_, WallTime>, site: Site<'_>) {
         group.bench_function(name, |bencher| {
             let mut owner = Owner::first(site);
             bencher.iter_custom(|count| (0..count).map(|_| owner.hand_over(is_announced)).sum());
-            owner.release_and_open();
+            owner.release();
         });
     }
 }

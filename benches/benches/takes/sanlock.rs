@@ -45,7 +45,7 @@ pub(crate) fn compare(site: Site<'_>) {
             ours.sort();
             print(name, &ours);
         }
-        owner.release_and_open();
+        owner.release();
     }
 }
 

@@ -37,7 +37,7 @@ impl UnqueuedMaps {
         for map in maps.difference(&before) {
             order("disablequeueing", map)?;
             create_dirs(&self.0).map_err(failed)?;
-            write_public(&self.0.join(map), &[]).map_err(failed)?;
+            write_public(self.0.join(map), []).map_err(failed)?;
         }
         for map in before.difference(&maps) {
             if Block::named(&format!("/dev/mapper/{map}")).is_some() {
