@@ -312,3 +312,20 @@ fn a_lost_reservation_is_explained_and_resets_no_node() {
             .success()
     );
 }
+
+#[test]
+fn no_node_takes_the_key_of_another() {
+    let world = World::new();
+    for host in ["a", "b"] {
+        world.assert_fence_result(host, &format!("action=on\nplug={host}"), 0, "");
+    }
+    world.assert_fence_result("a", "action=on\nplug=b", 1, "key of another node");
+    world.assert_fence_result("a", "action=off\nplug=b\nnodes=a,b", 0, "is fenced");
+    world.assert_fence_result(
+        "a",
+        "action=on\nplug=b\nnodes=a,b",
+        1,
+        "key of another node",
+    );
+    world.assert_fence_result("a", "action=status\nplug=a\nnodes=a,b", 0, "");
+}

@@ -209,6 +209,7 @@ impl<'a> Agent<'a> {
         let (mut session, reading) = open(disk, self.context)?;
         check_reservation_type(&reading, disk)?;
         refuse_old_data(&session, &reading, stored_record(&session))?;
+        self.refuse_key_of_peer(&session, &reading, key)?;
         let keys = self.keys(disk, Some(key));
         // Joining a reservation is how a cluster changes its agent. Creating one among other
         // software's keys would take that software's disk.
@@ -248,6 +249,41 @@ impl<'a> Agent<'a> {
             output::print_warning(&failure.message);
         }
         UnfenceRecord::of(&session, key, &after.state).write(&runtime_dir())
+    }
+
+    /// Fails if this host would exchange its key for another node's. It would then count as fenced
+    /// under its own name while it can write.
+    fn refuse_key_of_peer(
+        &self,
+        session: &Session,
+        reading: &Reading,
+        key: Key,
+    ) -> Result<(), Failure> {
+        let attributed = Vec::from_iter(
+            session
+                .working_paths()
+                .filter_map(|path| note::key_on(reading, path)),
+        );
+        let noted = stored_record(session).map(|record| record.key);
+        let own = attributed
+            .first()
+            .copied()
+            .or(noted.filter(|own| reading.state.has_key(*own)));
+        let Some(own) = own.filter(|own| *own != key && !attributed.contains(&key)) else {
+            return Ok(());
+        };
+        let are_members = self.members.contains(own) && self.members.contains(key);
+        let is_used_elsewhere = !attributed.is_empty() && reading.state.has_key(key);
+        if !are_members && !is_used_elsewhere {
+            return Ok(());
+        }
+        Err(Failure::usage(
+            format!(
+                "this host is registered on {} with {own}, and {key} is the key of another node",
+                session.name()
+            ),
+            "run action=on on the node that it names; no node can unfence another",
+        ))
     }
 
     /// Checks that the disk responds, that this node may write to it and no stranger may, and that

@@ -44,7 +44,7 @@ impl Members {
         Ok(Self::Derived(keys.collect()))
     }
 
-    fn contains(&self, key: Key) -> bool {
+    pub(super) fn contains(&self, key: Key) -> bool {
         match self {
             Self::Listed(keys) | Self::Derived(keys) => keys.contains(&key),
             Self::Unknown => false,
