@@ -54,6 +54,7 @@ fn log_is_moved_only_from_a_stopped_owner_and_the_old_one_is_refused() {
             .run("log show emu:disk?nexus=n2")
             .contains("retired")
     );
+    operator.assert_refuses("log salvage emu:disk?nexus=n2 other", 107, "was moved");
     let (history, _) = operator.document("log history new");
     assert_eq!(history["terms"].as_array().unwrap().len(), 2, "{history:#}");
 }

@@ -104,6 +104,18 @@ impl<'a> Move<'a> {
             let message = format!("{} already holds this log", args.to.display());
             return Err(Failure::usage(message, "specify another destination"));
         }
+        // The new log is written through a session of its own, which the reservation would refuse.
+        let taken = args.taking.disk.as_deref();
+        if taken.is_some_and(|disk| args.to == Path::new(disk) && disk.starts_with("iscsi:")) {
+            let (old, new) = (quoted(path.display()), quoted(args.to.display()));
+            return Err(Failure::usage(
+                "over iscsi://, a log cannot move onto the disk that its contenders reserve",
+                format!(
+                    "stop all contenders, free the disk, and run: qctl log salvage {old} {new}; \
+                     then delete {old}, and run: qctl log activate {new} --source-is-gone"
+                ),
+            ));
+        }
         let is_complete = match (retired, new) {
             (None, _) => false,
             (Some(why), Ok((new, inactive))) if why == (Inactive::Retired { to: new.id }) => {

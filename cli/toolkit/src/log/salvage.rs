@@ -13,7 +13,7 @@ use crate::disk::audit;
 use crate::disk::plan::{Consent, OVERWRITE_HELP};
 use crate::disk::session::Session;
 use qlog::internal::peek_any;
-use qlog::{Format, OpenError, Salvaged, Storage};
+use qlog::{Format, Inactive, OpenError, Salvaged, Storage};
 use quorum_protocol::arbitration::KeyParts;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -98,11 +98,22 @@ impl Args {
         let warning = is_open
             .then(|| live_owner_warning(&source, context))
             .flatten();
+        let is_retired = matches!(peek_any(&storage), Ok((_, Some(Inactive::Retired { .. }))));
+        let consent = Consent {
+            vouches: is_retired.then(|| {
+                let name = self.from.display();
+                format!(
+                    "{name} was moved, so its copy is outdated, and could get an owner while the \
+                     moved log has one. Salvage that log instead, unless it is gone for good"
+                )
+            }),
+            ..self.consent.clone()
+        };
         let prepared = Destination::prepare_with_remark(
             "salvage",
             &self.to,
             &sizing,
-            &self.consent,
+            &consent,
             warning.clone(),
             context,
         )?;
