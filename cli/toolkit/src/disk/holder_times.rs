@@ -62,8 +62,8 @@ pub(crate) fn unknown_times_error(key: Key) -> Failure {
             "nothing was changed: {key} is the key of a qctl node with unknown timeouts, so no \
              wait would show that it has stopped"
         ),
-        "add --holder-times with that node's --profile or --takeover, such as --holder-times \
-         default or --holder-times 130s",
+        "add --holder-times with that node's --profile or --takeover, as its command line \
+         shows; a time that is too short can take the disk from a live owner",
     )
 }
 
