@@ -20,7 +20,10 @@ pub fn is_in_url(text: &str) -> bool {
         user.contains(['%', ':']) || rest.contains("password=")
     };
     let is_url = |item: &str| SCHEMES.iter().any(|scheme| item.starts_with(scheme));
-    text.split(',').any(is_url) && text.split("://").skip(1).any(has_password)
+    // A mistyped URL is repeated in the message that refuses it.
+    let text = text.to_ascii_lowercase();
+    let separator = if text.contains("://") { "://" } else { ":/" };
+    text.split(',').any(is_url) && text.split(separator).skip(1).any(has_password)
 }
 
 /// Omits every part of a URL that may be a secret, even if the URL is malformed.
@@ -48,6 +51,8 @@ mod tests {
             ("iscsi://me%hush@h/t/0", "iscsi://…@h/t/0"),
             ("iscsi://me:a/hush,b c@d@h/t/0", "iscsi://…@h/t/0"),
             ("iser://me%hush@h/t/0", "iser://…@h/t/0"),
+            ("ISCSI://me:hush@h/t/0", "ISCSI://…@h/t/0"),
+            ("iscsi:/me:hush@h/t/0", "iscsi://…@h/t/0"),
             ("iscsi://h/t/0?target_password=hush", "iscsi://h/t/0?…"),
             ("iscsi://me@h/t/0?target_password=a@hush", "iscsi://…"),
             ("iscsi://me%hush?a@h/t/0", "iscsi://…"),
