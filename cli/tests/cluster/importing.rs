@@ -759,7 +759,9 @@ fn groups_that_would_lose_their_fencing_are_stopped() {
         assert_eq!(document["stopped"], json!(["share", "db"]));
         assert_listed(&document, "db", "no longer wait");
         let disabled = properties_xml(&format!("{properties} stonith-enabled=false"));
-        assert_eq!(import(&resources, "", &disabled).0["stopped"], json!([]));
+        let (document, _) = import(&resources, "", &disabled);
+        assert_eq!(document["stopped"], json!([]));
+        assert_table(&document, "groups.share", &[r#"proof = "auto-or-lease""#]);
     }
 }
 

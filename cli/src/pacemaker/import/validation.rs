@@ -42,8 +42,7 @@ pub(super) fn add_power_methods(draft: &mut Draft, cluster: &mut OfflineCluster)
 pub(super) fn add_groups(draft: &mut Draft, cluster: &mut OfflineCluster) {
     for at in draft.groups_in_file() {
         let (name, values) = (draft.groups[at].name.clone(), group_values(draft, at));
-        let added = check_guests(draft, at)
-            .and_then(|()| add(draft, cluster, &format!("groups/{name}"), values));
+        let added = check_guests(draft, at).and_then(|()| add_to_group(draft, cluster, at, values));
         if let Err(reason) = added {
             draft.omit(
                 &name,
@@ -57,7 +56,7 @@ pub(super) fn add_groups(draft: &mut Draft, cluster: &mut OfflineCluster) {
         let name = draft.groups[at].name.clone();
         for (link, others) in linked_groups(draft, at) {
             let values = vec![(link.setting().to_owned(), others.into())];
-            if let Err(reason) = add(draft, cluster, &format!("groups/{name}"), values) {
+            if let Err(reason) = add_to_group(draft, cluster, at, values) {
                 draft.omit(&name, format!("`{}` is left out: {reason}", link.setting()));
                 if link.is_mandatory() {
                     draft.groups[at].start = Start::AfterReview;
@@ -65,6 +64,39 @@ pub(super) fn add_groups(draft: &mut Draft, cluster: &mut OfflineCluster) {
             }
         }
     }
+}
+
+/// Adds values of a group, with a `proof` if they give it unfenced storage, which the cluster
+/// refuses without one. The lease is accepted only if Pacemaker has fenced nothing either.
+fn add_to_group(
+    draft: &mut Draft,
+    cluster: &mut OfflineCluster,
+    at: usize,
+    mut values: Values,
+) -> Result<(), String> {
+    let name = draft.groups[at].name.clone();
+    let object = format!("groups/{name}");
+    let refusal = match add(draft, cluster, &object, values.clone()) {
+        Err(refusal) if !draft.groups[at].values.contains_key("proof") => refusal,
+        outcome => return outcome,
+    };
+    let (proof, note) = if draft.is_fencing_disabled {
+        let note = "the CIB disables fencing, so a node that hangs can still write to its storage, \
+                    as in Pacemaker; to prevent that, add power devices and set proof=power";
+        (FencingMethod::AUTO_OR_LEASE, note)
+    } else {
+        let note = "it has unfenced storage, and so needs proof=power; give each node a power \
+                    device, or choose another `proof`";
+        (FencingMethod::Power.name(), note)
+    };
+    values.push(("proof".to_owned(), proof.into()));
+    add(draft, cluster, &object, values).map_err(|_| refusal)?;
+    draft.groups[at].values.insert("proof", proof.into());
+    draft.note(&name, note);
+    if !draft.is_fencing_disabled {
+        draft.groups[at].start = Start::AfterReview;
+    }
+    Ok(())
 }
 
 /// Adds values of one object to the file if the cluster accepts them.

@@ -73,7 +73,11 @@ impl OfflineCluster {
     /// Returns the refusal that a real cluster would give. Nothing has changed then.
     pub fn change(&mut self, verb: Verb) -> Result<(), Refusal> {
         let state = PlanningState::with_facts(&self.database, self.facts(None), Clock::default());
-        let effects = state.evaluate(&Change::from(verb), &self.database)?;
+        let mut effects = state.evaluate(&Change::from(verb), &self.database)?;
+        // No power device can be tested here, so each is assumed to pass.
+        effects.retain(
+            |one| !matches!(one, Effect::Set(key, _) if key.as_str().ends_with("/power_strict")),
+        );
         self.database = self.database.with(&effects);
         Ok(())
     }
