@@ -35,8 +35,8 @@ const NAME_MAX: usize = 64;
 #[command(mut_arg("yes", |yes| yes.help(OVERWRITE_HELP)))]
 #[command(after_help = "\
 Every block is zeroed and flushed before the log is created. `qctl log move`
-resizes it. Without --segments and --segment-size, half of the space is used for a
-ring of eight segments, and the rest holds checkpoints and objects.
+resizes it. Without --segments and --segment-size, half of the space is used for
+a ring of eight segments, and the rest holds checkpoints and objects.
 
 A destination that contains data (a file system, a partition table, a member of
 LVM, md, ZFS or LUKS, another log, or unrecognised data) is overwritten only

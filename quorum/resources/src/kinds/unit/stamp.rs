@@ -1,8 +1,8 @@
 //! The file in whose modification time systemd records when a timer with `Persistent=` has last
 //! elapsed. At the timer's start, systemd makes up for a run that was due since then.
 
-use scsi::internal::files::create_dirs;
-use std::fs::{self, File};
+use scsi::internal::files::{Readers, create_dirs, create_for};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -29,7 +29,7 @@ pub(super) fn prepare(timer: &str, recorded_s: Option<u32>) -> io::Result<()> {
         (Some(recorded_s), own) if own < Some(recorded_s) => {
             create_dirs(Path::new(DIRECTORY))?;
             let at = SystemTime::UNIX_EPOCH + Duration::from_secs(recorded_s.into());
-            File::create(path(timer))?.set_modified(at)
+            create_for(Readers::Everyone, &path(timer))?.set_modified(at)
         }
         (None, None) | (Some(_), _) => Ok(()),
     }

@@ -2,7 +2,7 @@
 
 use quorum_core::copies::internal::Provenance;
 use quorum_resources::kinds::standby::files;
-use std::fs::File;
+use scsi::internal::files::{Readers, create_for};
 use std::path::PathBuf;
 
 pub(super) struct ProvenanceFile {
@@ -37,7 +37,8 @@ impl ProvenanceFile {
             None => files::remove(&self.path).is_ok(),
         };
         if !self.is_stored {
-            let _has_no_remedy = File::create(&self.path).and_then(|file| file.sync_all());
+            let _has_no_remedy =
+                create_for(Readers::Owner, &self.path).and_then(|file| file.sync_all());
         }
     }
 }
