@@ -19,8 +19,8 @@ use std::path::PathBuf;
 #[command(after_help = "\
 The copy that `qctl log salvage` makes accepts no owner, because a host could
 still run the service on its source. First stop all contenders, and make sure
-that none can start on the source again: unmap, erase or delete it. The same goes
-for any other copy of that source.
+that none can start on the source again: unmap, erase or delete it. The same
+goes for any other copy of that source.
 
 Examples:
   qctl log activate /dev/mapper/rescued --source-is-gone")]

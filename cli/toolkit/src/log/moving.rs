@@ -38,7 +38,8 @@ pub(crate) const STORE_NAME: &str = "qlog::Store";
 )))]
 #[command(after_help = "\
 Stop all contenders, run this on one of their hosts, and start them on the new
-log. It has the state and the history of the old one, and its epochs keep rising.
+log. It has the state and the history of the old one, and its epochs keep
+rising.
 
 The command takes the old log's disk, but never from a live owner. It copies the
 log, retires the old one, and only then lets the new one accept an owner. Every
@@ -50,7 +51,8 @@ For a damaged log, use `qctl log salvage`. For the disk of a cluster, use
 `qctl cluster disk`.
 
 Exit codes: 3 the log is damaged, 24 a contender is still running, 105 no log
-found, 107 --yes is missing, 113 the log is retired, or belongs to something else.
+found, 107 --yes is missing, 113 the log is retired, or belongs to something
+else.
 
 Examples:
   qctl log move /dev/mapper/quorum /dev/mapper/larger --node 1
