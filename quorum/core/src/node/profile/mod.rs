@@ -69,6 +69,8 @@ pub(super) struct ProfileState {
     sent: Option<(Announcement, Instant)>,
     /// Whether this node still thaws groups although it has agreed. It never returns to doing so.
     may_thaw: bool,
+    /// Whether this node, while it may thaw, has seen the agreements of all nodes.
+    knows_of_all: bool,
     /// Since when only thaws keep the switch waiting.
     awaits_thaws_since: Option<Instant>,
     extended_until: Instant,
@@ -314,7 +316,7 @@ impl Node {
             self.profile.may_thaw = !self.has_unsettled_profile()
                 && self.lease.acts_until > Instant::ZERO
                 && self.views().cluster.has_level(Level::SEVEN);
-            self.profile.awaits_thaws_since = None;
+            (self.profile.knows_of_all, self.profile.awaits_thaws_since) = (false, None);
             self.profile.note = Some(Note {
                 change,
                 stage: Stage::Agreed,
@@ -357,6 +359,7 @@ impl Node {
             nodes: self.remaining_nodes(),
             has_cached_eviction: now < self.profile.eviction_cached_until,
             may_thaw: self.profile.may_thaw,
+            knows_of_all: self.profile.knows_of_all,
         })
     }
 
@@ -381,7 +384,14 @@ impl Node {
     /// Lets the switch proceed once it awaits nothing else, and this node's groups are running. A
     /// group that is frozen at the switch stays so until the change ends.
     fn stop_thawing_if_ready(&mut self, now: Instant, change: ProfileChange) {
-        if self.profile.may_thaw && self.is_unanimous(&self.agreements(now, change)) {
+        if !self.profile.may_thaw {
+            return;
+        }
+        self.profile.knows_of_all = self.is_unanimous(&self.agreements(now, change));
+        // The network may have failed during this node's flush. Only a reply shows that it has not.
+        let agreements = self.agreements(now, change);
+        let mut all = agreements.all.values();
+        if self.profile.knows_of_all && all.all(|one| one.knows_of_all || !one.may_thaw) {
             let since = *self.profile.awaits_thaws_since.get_or_insert(now);
             self.profile.may_thaw = now < since + THAW_WAIT && self.runner.awaits_thaw(now);
         }

@@ -103,4 +103,8 @@ pub(super) struct Announcement {
     #[n(4)]
     #[cbor(default)]
     pub(super) may_thaw: bool,
+    /// Whether such a sender knows that all nodes have agreed.
+    #[n(5)]
+    #[cbor(default)]
+    pub(super) knows_of_all: bool,
 }
