@@ -18,9 +18,10 @@
 //! An owner may first wait for its `successor`, and a challenger may announce its `withdrawal`.
 //!
 //! Invariants:
-//! * The disk is released only at an operator's request, or by an owner that retook it after a
+//! * The disk is released at an operator's request, or by an owner that retook it after a
 //!   power loss and found another node's epoch. A RELEASE unprotects the disk, so a previous
 //!   owner's in-flight writes could land.
+//! * A node that refuses a disk without a barrier also releases it, if it found that disk free.
 //! * A node that keeps the disk closed releases only a disk that it found free. Otherwise the
 //!   reservation that it replaced may have shut out a lost node, which nothing records.
 //! * Nor does it unregister a key under which it may hold the disk, which would release that too.
@@ -112,13 +113,20 @@ impl AfterLeaving {
         matches!(self, Self::Rest(_) | Self::Stop(Stopped::NotTaken { .. }))
     }
 
-    /// Returns whether to release the reservation. It is released in two cases: an operator
-    /// requested it, or an owner retook the disk after a power loss and found that the disk belongs
-    /// to another node. Otherwise a holder keeps its reservation.
-    const fn releases_disk(&self) -> bool {
+    /// Returns whether to release the reservation. It is released in three cases: an operator
+    /// requested it; an owner retook the disk after a power loss and found that the disk belongs
+    /// to another node; or the disk was free and has no barrier, so no node would ever take it
+    /// over. Otherwise a holder keeps its reservation.
+    const fn releases_disk(&self, closure: Closure) -> bool {
         matches!(
-            self,
-            Self::Stop(Stopped::Released { .. } | Stopped::Withdrawn | Stopped::Deposed { .. })
+            (self, closure),
+            (
+                Self::Stop(Stopped::Released { .. } | Stopped::Withdrawn | Stopped::Deposed { .. }),
+                _
+            ) | (
+                Self::Stop(Stopped::Refused(Refused::NoBarrier)),
+                Closure::FoundFree
+            )
         )
     }
 
@@ -308,7 +316,7 @@ impl Persistent {
             self.enter_win_phase(key, TakeMethod::FoundHolding);
             return;
         }
-        if !leaving.after.releases_disk() {
+        if !leaving.after.releases_disk(self.closure) {
             self.keep_reservation();
             return;
         }

@@ -32,7 +32,8 @@
 //!   protects the log. This is reported, and the log may be read only after that time. Even then,
 //!   `Held` is emitted only after the win has been checked again.
 //! * Such a win first sends PREEMPT AND ABORT for an unused key, and is abandoned if the disk lacks
-//!   that command too. Otherwise a restart would undo the refusal of a win by plain PREEMPT.
+//!   that command too. Otherwise a restart would undo the refusal of a win by plain PREEMPT. NVMe
+//!   requires the command, but is tested too, because some targets reject it.
 
 use super::super::choice::{AfterReset, TakeMethod, knows_abort, refuses_abort};
 use super::super::guards::Guard;
@@ -481,8 +482,8 @@ impl Persistent {
             }
             return;
         };
-        // NVMe always has the command, and a power loss has ended all queued writes.
-        let needs_no_test = self.capabilities.host_registration || win.retake.is_some();
+        // A power loss has ended all queued writes.
+        let needs_no_test = win.retake.is_some();
         if barrier == BarrierKind::SettleOnly && !(win.has_abort || needs_no_test || is_accepted) {
             let key = win.key;
             self.test_abort(key);
