@@ -24,6 +24,7 @@ pub(crate) mod paths;
 pub(crate) mod probe;
 #[cfg(any(feature = "linux", feature = "initiator"))]
 pub(crate) mod same_unit;
+mod spelling;
 mod usage;
 
 pub use identity::{Address, Identity};

@@ -13,6 +13,7 @@ use crate::common::exit::{Exit, Failure};
 use crate::common::output::{ERROR_STYLE, HEADING_STYLE, Report, WARNING_STYLE};
 use crate::common::{Context, words};
 use schemars::JsonSchema;
+use scsi::disk::internal::has_typed_prefix;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};
@@ -254,7 +255,7 @@ fn wwid_with_prefix<'a>(session: &'a Session, prefix: &str) -> Result<&'a String
             "use a persistent path (/dev/disk/by-path/...) and omit --wwid",
         ));
     };
-    if prefix.is_empty() || !wwid.starts_with(prefix) {
+    if !has_typed_prefix(wwid, prefix) {
         return Err(Failure::new(
             Exit::Unsafe,
             format!("{} has the WWID {wwid}, not {prefix}...", session.name()),
@@ -269,7 +270,7 @@ fn check_wwid(session: &Session, prefix: &str) -> Result<(), Failure> {
     let wwid = wwid_with_prefix(session, prefix)?;
     let others: Vec<String> = list::wwids()
         .into_iter()
-        .filter(|other| other != wwid && other.starts_with(prefix))
+        .filter(|other| other != wwid && has_typed_prefix(other, prefix))
         .collect();
     if others.is_empty() {
         return Ok(());

@@ -5,6 +5,7 @@ pub use super::identity::{has_name, is_same_unit};
 pub use super::probe::{Attentions, PathProbe, PathState};
 #[cfg(any(feature = "linux", feature = "initiator"))]
 pub use super::same_unit::doubt_identity;
+pub use super::spelling::{has_typed_name, has_typed_prefix};
 #[cfg(feature = "linux")]
 pub use crate::linux::confirm::foreign_paths;
 #[cfg(feature = "linux")]

@@ -3,7 +3,7 @@
 use super::SetupError;
 use crate::arbiter::internal::has_lock_files;
 use scsi::disk::Disk;
-use scsi::disk::internal::has_name;
+use scsi::disk::internal::{has_name, has_typed_name};
 use std::path::Path;
 
 /// How to give a disk a WWID.
@@ -17,7 +17,8 @@ pub enum ExpectedDisk<'a> {
     Any,
     /// The disk that had this [`unique_name`] when this process first opened it.
     UniqueName(&'a str),
-    /// The disk with this WWID. An address is no substitute, since it differs between hosts.
+    /// The disk with this WWID, in any spelling. An address is no substitute, since it differs
+    /// between hosts.
     Wwid(&'a str),
 }
 
@@ -30,11 +31,8 @@ impl ExpectedDisk<'_> {
         let (name, wwid) = (&disk.name, disk.identity.wwid.as_deref());
         let why = match self {
             // A disk may gain a name, and kernels differ in which they take for the WWID.
-            Self::UniqueName(expected) | Self::Wwid(expected)
-                if has_name(&disk.identity, expected) =>
-            {
-                return Ok(());
-            }
+            Self::UniqueName(expected) if has_name(&disk.identity, expected) => return Ok(()),
+            Self::Wwid(expected) if has_typed_name(&disk.identity, expected) => return Ok(()),
             Self::UniqueName(expected) if unique_name(disk) != expected => {
                 let found = unique_name(disk);
                 format!("{name} now leads to {found} instead of {expected}")
