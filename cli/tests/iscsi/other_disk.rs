@@ -3,9 +3,13 @@
 use super::world::{Hosts, RunningProcess};
 use crate::lateness::retry_if_late;
 
+/// The serial number of a disk that has no WWID.
+const NAMELESS: &str = "nameless";
+
 /// Serves a disk with this serial number, and returns its URL. The server ends with its handle.
 fn serve(hosts: &Hosts, serial: &str, portal: &str) -> (RunningProcess, String) {
     let mut serve = hosts.qctl(0, &["target", "serve", "--size=8MiB"]);
+    serve.args((serial == NAMELESS).then_some("--behaviour=no-wwid"));
     serve.arg(format!("--file={}", hosts.file(serial).display()));
     serve.args(["--serial", serial, "--listen", portal]);
     let mut server = RunningProcess::spawn(serve);
@@ -50,7 +54,19 @@ fn another_disk_is_refused_until_its_whole_wwid_is_typed() {
         assert_eq!(arbitrate(&[]).0, Some(7));
         drop(second);
 
-        let _first_again = serve(&hosts, "first", portal);
+        let first_again = serve(&hosts, "first", portal);
         assert_eq!(arbitrate(&[]).0, Some(107));
+        for prefix in ["3", "wwn-0x"] {
+            let spelt = format!("{prefix}{}", old.strip_prefix("naa.").unwrap());
+            assert_eq!(arbitrate(&["--wwid", &spelt]).0, Some(7));
+        }
+        drop(first_again);
+
+        let _nameless = serve(&hosts, NAMELESS, portal);
+        let (code, printed) = arbitrate(&[]);
+        assert_eq!(code, Some(107), "{printed}");
+        let (_, record) = printed.split_once("on purpose, delete ").unwrap();
+        std::fs::remove_file(record.split(['"', '\n']).next().unwrap()).unwrap();
+        assert_eq!(arbitrate(&[]).0, Some(7));
     });
 }

@@ -8,7 +8,7 @@
 use super::SetupError;
 use crate::arbiter::internal::host_file_name;
 use crate::internal::files::{self, DEFAULT_MODE};
-use scsi::disk::internal::has_name;
+use scsi::disk::internal::{has_name, has_typed_name};
 use scsi::disk::{AccessMethod, Disk};
 use scsi::internal::files::create_dirs;
 use scsi::linux::{Listed, ListedKind, Roots};
@@ -35,13 +35,16 @@ pub struct MovedDisk {
     pub remembered: String,
     /// The device node that has this WWID now.
     pub now_at: Option<String>,
-    /// The WWID that the name leads to.
-    pub found: String,
+    /// The WWID that the name leads to, if that disk has one.
+    pub found: Option<String>,
+    /// The file that has the remembered WWID.
+    pub record: PathBuf,
 }
 
 impl fmt::Display for MovedDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, remembered, found) = (&self.name, &self.remembered, &self.found);
+        let (name, remembered) = (&self.name, &self.remembered);
+        let found = self.found.as_deref().unwrap_or("a disk without a WWID");
         match &self.now_at {
             Some(node) => write!(f, "the disk {remembered} is now {node}")?,
             None => write!(f, "the disk {remembered} is none of this host's devices")?,
@@ -50,33 +53,37 @@ impl fmt::Display for MovedDisk {
             f,
             "; this host has used it as {name}, which now leads to {found}, so a reservation there \
              would not exclude the other hosts"
-        )
+        )?;
+        if self.found.is_none() {
+            let record = self.record.display();
+            write!(f, "; to use such a disk on purpose, delete {record}")?;
+        }
+        Ok(())
     }
 }
 
 impl KnownDisks {
     pub(super) fn check(&self, disk: &Disk) -> Result<(), SetupError> {
-        let Some(found) = wwid_to_remember(disk) else {
-            return Ok(());
-        };
-        let is_this_disk = |wwid: &String| has_name(&disk.identity, wwid);
-        if self.accepted.as_ref().is_some_and(is_this_disk) {
+        let is_this_disk = |typed: &String| has_typed_name(&disk.identity, typed);
+        if is_exempt(disk) || self.accepted.as_ref().is_some_and(is_this_disk) {
             return Ok(());
         }
-        match self.read(disk)?.filter(|wwid| !is_this_disk(wwid)) {
+        let remembered = self.read(disk)?;
+        match remembered.filter(|wwid| !has_name(&disk.identity, wwid)) {
             None => Ok(()),
             Some(remembered) => Err(SetupError::MovedDisk(Box::new(MovedDisk {
                 name: disk.name.clone(),
                 now_at: device_with(&remembered, scsi::linux::list(&Roots::default())),
                 remembered,
-                found: found.to_owned(),
+                found: disk.identity.wwid.clone(),
+                record: self.path(disk),
             }))),
         }
     }
 
     /// Records a disk that has passed [`Self::check`].
     pub(super) fn remember(&self, disk: &Disk) -> Result<(), SetupError> {
-        let Some(wwid) = wwid_to_remember(disk) else {
+        let Some(wwid) = disk.identity.wwid.as_deref().filter(|_| !is_exempt(disk)) else {
             return Ok(());
         };
         if self.read(disk).is_ok_and(|it| it.as_deref() == Some(wwid)) {
@@ -109,9 +116,8 @@ fn is_absent(error: &io::Error) -> bool {
 }
 
 /// An emulated disk is exempt, because its file is often created anew.
-fn wwid_to_remember(disk: &Disk) -> Option<&str> {
-    let is_emulated = (disk.paths.iter()).all(|path| path.way == AccessMethod::Emulated);
-    disk.identity.wwid.as_deref().filter(|_| !is_emulated)
+fn is_exempt(disk: &Disk) -> bool {
+    (disk.paths.iter()).all(|path| path.way == AccessMethod::Emulated)
 }
 
 /// Returns the node of the disk with this WWID, and prefers a multipath map to its paths.
@@ -149,7 +155,8 @@ mod tests {
             name: "/dev/sdb".to_owned(),
             remembered: "naa.1".to_owned(),
             now_at: device_with("naa.1", devices),
-            found: "naa.2".to_owned(),
+            found: Some("naa.2".to_owned()),
+            record: "record".into(),
         };
         let text = moved.to_string();
         assert!(
