@@ -5,6 +5,7 @@
 
 use super::log_verifier::{Finding, LogVerifier};
 use super::other_times::Contender;
+use super::site::block_devices;
 use super::standby_thread::StandbyThread;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
@@ -12,6 +13,7 @@ use qlog::internal::{End, MarkWatch, record_end, record_successor};
 use qlog::storage::FileStorage;
 use qlog::{ClaimError, Entry, Log, Lsn, OpenError, Replay, Root, Storage};
 use quorum_arbiter::arbiter::{Ownership, QuorumLog};
+use quorum_arbiter::internal::cache_flush::DiskCache;
 use quorum_arbiter::internal::epoch_file::EpochFile;
 use quorum_arbiter::internal::hand_over::Successor;
 use quorum_arbiter::log::{Claimed, ExpectedCluster, LogError, ParkError, claim_on_host};
@@ -69,7 +71,8 @@ pub(super) struct LogAccess {
 #[derive(Clone)]
 enum LogBackingStore {
     Lun(Lun),
-    Path(PathBuf),
+    /// A file or a block device, and the arbitrated disk's cache if the kernel never flushes it.
+    Path(PathBuf, Option<DiskCache>),
 }
 
 /// A claimed log on any kind of storage.
@@ -86,8 +89,7 @@ pub(super) struct Claim {
 }
 
 impl LogAccess {
-    /// Prepares access to the log. If the log is on the arbitrated disk, takes the devices of
-    /// the disk's paths for block I/O.
+    /// Prepares access to the log. May take the devices of the disk's paths for block I/O.
     pub(super) fn new(
         location: &LogLocation,
         disk: &mut Disk,
@@ -96,7 +98,7 @@ impl LogAccess {
         times: Times,
     ) -> Result<Self, Failure> {
         let backing = match location {
-            LogLocation::Path(path) => LogBackingStore::Path(path.clone()),
+            LogLocation::Path(path) => LogBackingStore::Path(path.clone(), unflushed_cache(disk)),
             LogLocation::Disk => {
                 let lun = Lun::on_disk(disk, times.command_bound).map_err(|error| {
                     let message = format!("--log disk: {error}");
@@ -128,7 +130,7 @@ impl LogAccess {
         let (location, disk) = (contender.log, contender.disk);
         let root = match &self.backing {
             LogBackingStore::Lun(lun) => qlog::peek(&lun.reader()),
-            LogBackingStore::Path(path) => match FileStorage::open(path) {
+            LogBackingStore::Path(path, _) => match FileStorage::open(path) {
                 Ok(storage) => qlog::peek(&storage),
                 Err(error) => {
                     return Err(unusable_log_error(
@@ -164,7 +166,7 @@ impl LogAccess {
     pub(super) fn only_a_read_failed(&self) -> bool {
         match &self.backing {
             LogBackingStore::Lun(lun) => lun.only_a_read_failed(),
-            LogBackingStore::Path(_) => false,
+            LogBackingStore::Path(..) => false,
         }
     }
 
@@ -172,7 +174,7 @@ impl LogAccess {
     pub(super) const fn lun(&self) -> Option<&Lun> {
         match &self.backing {
             LogBackingStore::Lun(lun) => Some(lun),
-            LogBackingStore::Path(_) => None,
+            LogBackingStore::Path(..) => None,
         }
     }
 
@@ -185,7 +187,7 @@ impl LogAccess {
     pub(super) fn reader(&self) -> Box<dyn QuorumLog> {
         match &self.backing {
             LogBackingStore::Lun(lun) => Box::new(lun.reader()),
-            LogBackingStore::Path(path) => {
+            LogBackingStore::Path(path, _) => {
                 Box::new(PathReader(path.clone(), NodeNumber(self.node)))
             }
         }
@@ -258,9 +260,20 @@ impl LogBackingStore {
     fn storage_for_owner(&self, ownership: &Ownership) -> io::Result<Arc<dyn Storage>> {
         Ok(match self {
             Self::Lun(lun) => Arc::new(lun.owned_by(ownership.clone())),
-            Self::Path(path) => Arc::new(FileStorage::open_for_writing(path)?),
+            Self::Path(path, None) => Arc::new(FileStorage::open_for_writing(path)?),
+            Self::Path(path, Some(cache)) => {
+                Arc::new(cache.below(FileStorage::open_for_writing(path)?))
+            }
         })
     }
+}
+
+/// Returns the disk's cache, if the disk has told the kernel that it has none.
+fn unflushed_cache(disk: &mut Disk) -> Option<DiskCache> {
+    let names = disk.paths.iter().map(|path| &path.name).chain([&disk.name]);
+    let mut blocks = block_devices(names).into_iter();
+    let is_unflushed = blocks.any(|block| block.read("queue/write_cache") == "write through");
+    is_unflushed.then(|| DiskCache::of(disk))?
 }
 
 /// A reader that opens the file for each read, so the file need not exist in advance. It

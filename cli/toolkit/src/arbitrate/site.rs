@@ -30,20 +30,22 @@ pub(super) struct Site {
     pub(super) device_names: Vec<String>,
 }
 
+/// Returns the kernel's whole disks for the names of a disk and its paths.
+pub(super) fn block_devices<'a>(names: impl Iterator<Item = &'a String>) -> BTreeSet<Block> {
+    let blocks = names.flat_map(|name| match Block::named(name) {
+        Some(block) => vec![block],
+        // A generic node, such as /dev/sg1.
+        None => (block_nodes(name, &Roots::default()).iter())
+            .filter_map(|node| Block::named(node))
+            .collect(),
+    });
+    blocks.flat_map(|block| block.disks()).collect()
+}
+
 impl Site {
     /// Returns the kernel's devices for the disk. An `iscsi://` or emulated disk has none.
     pub(super) fn block_devices(&self) -> BTreeSet<Block> {
-        let blocks = self
-            .device_names
-            .iter()
-            .flat_map(|name| match Block::named(name) {
-                Some(block) => vec![block],
-                // A generic node, such as /dev/sg1.
-                None => (block_nodes(name, &Roots::default()).iter())
-                    .filter_map(|node| Block::named(node))
-                    .collect(),
-            });
-        blocks.flat_map(|block| block.disks()).collect()
+        block_devices(self.device_names.iter())
     }
 
     /// Returns the valid records of this kind for all disks, with their files.

@@ -1,6 +1,6 @@
 //! Sends single block commands on borrowed paths, which a log or an arbiter can use afterwards.
 
-use scsi::device::{Completion, Data};
+use scsi::device::{Completion, Data, Device};
 use scsi::disk::Path;
 use scsi::wire::capacity::{ALLOCATION_LENGTH_16, Capacity10, Capacity16};
 use scsi::wire::cdb::{Access, BlockRange, Command};
@@ -131,39 +131,58 @@ impl<'a> BlockCommands<'a> {
         command: &Command,
         data: &mut Data<'_>,
     ) -> Result<Completion, CommandError> {
-        let failed = |why: &dyn std::fmt::Display| {
-            CommandError::Failed(format!("{}: {why}", command.name()))
-        };
         let device = self
             .paths
             .get_mut(self.current)
             .and_then(|path| path.device.as_mut());
-        let device = device.ok_or_else(|| failed(&"the path carries no block commands"))?;
-        let began = Instant::now();
-        for _ in 0..ATTENTIONS_MAX {
-            let data = match data {
-                Data::None => Data::None,
-                Data::In(buffer) => Data::In(buffer),
-                Data::Out(bytes) => Data::Out(bytes),
-            };
-            let left = self.timeout.saturating_sub(began.elapsed());
-            let done = device
-                .execute(&command.cdb(), data, left)
-                .map_err(|why| failed(&why))?;
-            match done.sense.as_ref().map(|sense| (sense.key, sense.asc)) {
-                _ if done.status == Status::RESERVATION_CONFLICT => {
-                    return Err(CommandError::Conflict);
-                }
-                Some((key::UNIT_ATTENTION, code)) => self.saw_reset |= code == RESET_OCCURRED,
-                Some((key::NOT_READY, _)) => return Err(unexpected(command, &done)),
-                Some(_) | None => return Ok(done),
-            }
-        }
-        Err(failed(&"too many unit attentions"))
+        let device =
+            device.ok_or_else(|| failed(command, &"the path carries no block commands"))?;
+        send_to_device(
+            device.as_mut(),
+            command,
+            data,
+            self.timeout,
+            &mut self.saw_reset,
+        )
     }
 }
 
-fn unexpected(command: &Command, done: &Completion) -> CommandError {
+/// Sends a command again after each unit attention, and sets `saw_reset` if one reports a reset.
+pub(super) fn send_to_device(
+    device: &mut dyn Device,
+    command: &Command,
+    data: &mut Data<'_>,
+    timeout: Duration,
+    saw_reset: &mut bool,
+) -> Result<Completion, CommandError> {
+    let began = Instant::now();
+    for _ in 0..ATTENTIONS_MAX {
+        let data = match data {
+            Data::None => Data::None,
+            Data::In(buffer) => Data::In(buffer),
+            Data::Out(bytes) => Data::Out(bytes),
+        };
+        let left = timeout.saturating_sub(began.elapsed());
+        let done = device
+            .execute(&command.cdb(), data, left)
+            .map_err(|why| failed(command, &why))?;
+        match done.sense.as_ref().map(|sense| (sense.key, sense.asc)) {
+            _ if done.status == Status::RESERVATION_CONFLICT => {
+                return Err(CommandError::Conflict);
+            }
+            Some((key::UNIT_ATTENTION, code)) => *saw_reset |= code == RESET_OCCURRED,
+            Some((key::NOT_READY, _)) => return Err(unexpected(command, &done)),
+            Some(_) | None => return Ok(done),
+        }
+    }
+    Err(failed(command, &"too many unit attentions"))
+}
+
+fn failed(command: &Command, why: &dyn std::fmt::Display) -> CommandError {
+    CommandError::Failed(format!("{}: {why}", command.name()))
+}
+
+pub(super) fn unexpected(command: &Command, done: &Completion) -> CommandError {
     let detail = match &done.sense {
         Some(sense) => sense.to_string(),
         None => format!("{} bytes", done.transferred),

@@ -4,6 +4,7 @@
 pub mod admission;
 pub mod advice;
 pub mod block_commands;
+pub mod cache_flush;
 pub mod change_time;
 pub mod children;
 pub mod classify;
