@@ -38,7 +38,8 @@ const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 #[command(after_help = "\
 Examples:
   systemctl stop qctl          on every machine
-  qctl disk pr clear DISK --unregistered --holder-times default --yes
+  qctl disk pr clear DISK --unregistered --holder-times default \\
+    --accept-unconfirmed-times --yes
       removes the last owner's keys, if you keep the same disk; name the
       cluster's profile, and on the last owner omit --unregistered if it refuses
   qctl cluster recover --yes   on the node whose copy you recover from

@@ -114,7 +114,7 @@ fn the_command_that_disk_show_prints_frees_the_disk() {
             let command = shown["freeing"]["command"].as_str().unwrap();
             assert_eq!(!command.contains("--unregistered"), is_holder, "{command}");
             let line = command.replacen("qctl", "\"$0\"", 1);
-            let line = line.replace("TIMES", own_times());
+            let line = line.replace("TIMES", own_times()).replace("NAME", "qctl");
             let mut shell = Command::new("sh");
             let freed = shell.args(["-c", &line, env!("CARGO_BIN_EXE_qctl")]);
             let freed = freed.output().unwrap();
@@ -138,8 +138,12 @@ fn a_start_that_the_reservation_refuses_names_an_option_that_works() {
         assert_eq!(code, Some(113));
         assert!(printed.contains("--evict-foreign"), "{printed}");
         let times = format!("--holder-times={}", own_times());
-        for (node, cluster) in [(2, "--cluster=new"), (3, "--cluster=newer")] {
-            let mut next = world.start(node, &[cluster, "--evict-foreign", &times], &["true"]);
+        for (node, old, new) in [(2, "qctl", "new"), (3, "new", "newer")] {
+            let (old, new) = (
+                format!("--holder-cluster={old}"),
+                format!("--cluster={new}"),
+            );
+            let mut next = world.start(node, &[&new, "--evict-foreign", &times, &old], &["true"]);
             assert_stays_reserved(&mut next, "released", 0);
         }
     });
@@ -153,9 +157,13 @@ fn a_live_owner_with_slower_times_is_neither_cleared_nor_evicted() {
         owner.until("owner");
         let command = world.show(2)["freeing"]["command"].to_string();
         assert!(command.contains("--holder-times TIMES"), "{command}");
-        let (code, errors) = world.clear(2, &[]);
-        assert_eq!(code, Some(107), "{errors}");
-        assert!(errors.contains("add --holder-times"), "{errors}");
+        for (option, next) in [
+            ("--wait=1ms", "add --holder-times"),
+            ("--holder-times=fast", "correct --holder-times"),
+        ] {
+            let (code, errors) = world.clear(2, &[option]);
+            assert!(code == Some(107) && errors.contains(next), "{errors}");
+        }
         let (code, errors) = world.clear(2, &["--holder-times=12s", "--wait=1ms"]);
         assert_eq!(code, Some(107), "{errors}");
         assert!(errors.contains("defends the disk"), "{errors}");
@@ -164,6 +172,28 @@ fn a_live_owner_with_slower_times_is_neither_cleared_nor_evicted() {
         let (code, printed) = world.start(2, &evict[..2], &["true"]).wait_for_exit();
         assert_eq!(code, Some(107), "{printed}");
         assert!(printed.contains("add --holder-times"), "{printed}");
+        let (code, printed) = world.start(2, &evict, &["true"]).wait_for_exit();
+        assert_eq!(code, Some(24), "{printed}");
+        assert_eq!(owner.count("stopped"), 0);
+    });
+}
+
+#[test]
+fn no_option_shortens_the_times_in_the_log() {
+    retry_if_late(|| {
+        let world = World::new();
+        let own = ["--cluster=db", "--takeover=12s"];
+        let mut create = Command::new(env!("CARGO_BIN_EXE_qctl"));
+        create.args(["log", "create", "--yes", &world.disk(1)]);
+        assert!(create.args(own).output().unwrap().status.success());
+        let mut owner = world.start(1, &[own[0], own[1], "--log=disk"], &[]);
+        owner.until("owner");
+        assert_eq!(world.show(2)["freeing"]["caution"], Value::Null);
+        let short = ["--holder-times=fast", "--accept-unconfirmed-times"];
+        let (code, errors) = world.clear(2, &[short[0], short[1], "--wait=1ms"]);
+        assert_eq!(code, Some(107), "{errors}");
+        assert!(errors.contains("defends the disk"), "{errors}");
+        let evict = ["--profile=fast", "--evict-foreign", short[0], short[1]];
         let (code, printed) = world.start(2, &evict, &["true"]).wait_for_exit();
         assert_eq!(code, Some(24), "{printed}");
         assert_eq!(owner.count("stopped"), 0);

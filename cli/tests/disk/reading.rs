@@ -85,8 +85,8 @@ fn show_explains_who_is_registered_who_holds_and_what_a_preempt_would_do() {
       0xa700010203000007  iqn.2026-01.invalid.emulated:b,i,0x800000000001>1  holder  looks like qctl, node 3 of cluster 000102, serial 7
     holder      node 3, which may have stopped: qctl leaves a disk reserved, because a host that lost it earlier may still have queued writes. The next node takes the disk as usual
     to free it  make sure that qctl is stopped on every host and will not restart, and that no host has the disk mounted or has writes queued for it (the sure way is to reboot each while the disk is still reserved); then run
-                qctl disk pr clear 'emu:q?nexus=a' --unregistered --holder-times TIMES --yes
-    caution     replace TIMES by that node's --profile or --takeover, such as default or 130s, which its key does not show
+                qctl disk pr clear 'emu:q?nexus=a' --unregistered --holder-times TIMES --holder-cluster NAME --yes
+    caution     replace TIMES by that node's --profile or --takeover, such as default or 130s, and NAME by its --cluster, or else qctl
     effect of PREEMPT AND ABORT on 0xa700010203000007
       0xa700010203000007 at iqn.2026-01.invalid.emulated:b,i,0x800000000001>1 loses its registration, and its queued commands are aborted
       0xa700010203000007 loses its Write Exclusive, Registrants Only reservation

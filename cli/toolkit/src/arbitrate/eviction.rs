@@ -2,7 +2,7 @@
 
 use super::Args;
 use crate::common::exit::{Exit, Failure};
-use crate::disk::holder_times::unknown_times_error;
+use quorum_arbiter::internal::classify::find_log;
 use quorum_arbiter::internal::setup::OPEN_TIMEOUT;
 use quorum_protocol::arbitration::{Config, KeyParts, Mode};
 use scsi::disk::Disk;
@@ -30,9 +30,9 @@ pub(super) fn plan(args: &Args, disk: &mut Disk, config: &mut Config) -> Result<
     if !policy.evict_foreign {
         return Ok(());
     }
+    let log = find_log(disk, OPEN_TIMEOUT);
     for key in foreign {
-        let wait = args.holder_times.wait_for(key, Some(&args.cluster))?;
-        let wait = wait.ok_or_else(|| unknown_times_error(key))?;
+        let wait = (args.holder_times).wait_for(key, Some(&args.cluster), log.as_ref())?;
         policy.eviction_wait = policy.eviction_wait.max(wait);
     }
     Ok(())

@@ -1,13 +1,11 @@
 //! Explains the reservation of an arbiter that may have stopped, and how an operator frees it.
 
-use super::holder_times::{HolderTimes, has_tag};
+use super::holder_times::HolderTimes;
 use super::pr;
 use super::recorded::LogProbe;
 use super::session::{Reading, Session};
-use quorum_protocol::arbitration::{KeyParts, Mode};
-use quorum_protocol::times::internal::{Choice, from_label};
+use quorum_protocol::arbitration::KeyParts;
 use schemars::JsonSchema;
-use scsi::reservation::Key;
 use serde::Serialize;
 use std::io::{self, Write};
 
@@ -21,7 +19,7 @@ pub(crate) const CHECKS: [&str; 2] = [
 
 /// How to complete the command if the holder's times are unknown.
 const TIMES_CAUTION: &str = "replace TIMES by that node's --profile or --takeover, such as default \
-    or 130s, which its key does not show";
+    or 130s, and NAME by its --cluster, or else qctl";
 
 /// How to free a disk that a `qctl` node holds. The disk does not show whether that node runs.
 #[derive(Serialize, JsonSchema)]
@@ -41,15 +39,17 @@ impl Freeing {
     pub(super) fn of(session: &Session, reading: &Reading, log: &LogProbe) -> Option<Self> {
         let key = reading.state.reservation?.key?;
         let holder = KeyParts::decode(key)?;
-        let is_recognised = matches!(HolderTimes::default().wait_for(key, None), Ok(Some(_)));
+        let log = match log {
+            LogProbe::Log(root) => Some(&**root),
+            LogProbe::NoLog | LogProbe::Unknown(_) => None,
+        };
+        let is_recognised = HolderTimes::default().wait_for(key, None, log).is_ok();
         let needs_times = !is_recognised && !pr::is_certain_holder(session, reading);
-        let recorded = recorded_times(key, log);
-        let times = needs_times.then(|| recorded.as_deref().unwrap_or("TIMES"));
         Some(Self {
             node: holder.node.0,
             checks: CHECKS,
-            command: pr::clear_command(session, reading, times),
-            caution: (needs_times && recorded.is_none()).then_some(TIMES_CAUTION),
+            command: pr::clear_command(session, reading, needs_times),
+            caution: needs_times.then_some(TIMES_CAUTION),
         })
     }
 
@@ -71,17 +71,4 @@ impl Freeing {
         }
         Ok(())
     }
-}
-
-/// Returns the value for `--holder-times`, if the log on the disk has the times of `key`.
-fn recorded_times(key: Key, log: &LogProbe) -> Option<String> {
-    let LogProbe::Log(root) = log else {
-        return None;
-    };
-    let label = &root.cluster;
-    let times = from_label(&label.times).filter(|times| has_tag(key, &label.name, times))?;
-    Some(match Choice::of(&times, Mode::Persistent)? {
-        Choice::Profile(profile) => profile.name().to_owned(),
-        Choice::Takeover(limit) => format!("{}ms", limit.as_millis()),
-    })
 }

@@ -13,13 +13,13 @@ use crate::common::words::quoted;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::change::{self, Change, Sender, Step};
 use crate::disk::condition::{self, Admission, Condition};
-use crate::disk::holder_times::{HolderTimes, unknown_times_error};
+use crate::disk::holder_times::HolderTimes;
 use crate::disk::plan::{Consent, is_unstable_name};
 use crate::disk::session::{Reading, Session};
 use crate::disk::{guard, temporary_key, view};
 use quorum_arbiter::arbiter::internal::lock_nexuses;
 use quorum_arbiter::host::host_files;
-use quorum_arbiter::internal::classify::KeyFormat;
+use quorum_arbiter::internal::classify::{KeyFormat, find_log};
 use quorum_arbiter::internal::setup;
 use quorum_protocol::arbitration::KeyParts;
 use scsi::internal::own::Attribution;
@@ -42,12 +42,12 @@ Every host loses its registration, and gets a unit attention. This host must be
 registered, unless --unregistered is given.
 
 --unregistered removes a stale reservation. It registers a temporary key and
-waits for as long as a qctl holder needs to defend the disk; if the holder's key
-does not reveal that, the command asks for --holder-times. If the temporary key
-is removed, or anything else changes, the disk is in use and the command exits
-with 107. A holder that never defends, such as fence_scsi, looks the same dead
-or alive: make sure that it is down. A cluster's group does not defend its data
-disks either, so those also need --group-is-down.
+waits for as long as a qctl holder needs to defend the disk; if neither its key
+nor the disk's log reveals that, the command asks for --holder-times. If the
+temporary key is removed, or anything else changes, the disk is in use and the
+command exits with 107. A holder that never defends, such as fence_scsi, looks
+the same dead or alive: make sure that it is down. A cluster's group does not
+defend its data disks either, so those also need --group-is-down.
 
 Examples:
   qctl disk pr clear DISK    prints what would happen, and a token
@@ -62,8 +62,7 @@ pub(super) struct Args {
     unregistered: bool,
     #[command(flatten)]
     holder_times: HolderTimes,
-    /// The least time that the holder is given to defend; it also replaces --holder-times
-    /// [default: 7s]
+    /// The least time that the holder is given to defend [default: 7s]
     #[arg(long, value_name = "DURATION", requires = "unregistered",
           value_parser = crate::common::args::parse_positive_duration)]
     wait: Option<Duration>,
@@ -138,16 +137,21 @@ impl Operation for Args {
 
 impl Args {
     /// Returns how long the holder is given to defend the disk.
-    fn defence_wait_time(&self, state: &PersistentState) -> Result<Duration, Failure> {
+    fn defence_wait_time(
+        &self,
+        session: &mut Session,
+        state: &PersistentState,
+    ) -> Result<Duration, Failure> {
         let Some(held) = state.reservation else {
             return Ok(Duration::ZERO);
         };
         let least = self.wait.unwrap_or(DEFAULT_WAIT);
-        let Some(holder) = held.key else {
+        let Some(holder) = held.key.filter(|key| KeyParts::decode(*key).is_some()) else {
             return Ok(least);
         };
-        let needed = self.holder_times.wait_for(holder, None)?.or(self.wait);
-        Ok(least.max(needed.ok_or_else(|| unknown_times_error(holder))?))
+        let timeout = session.timeout();
+        let log = find_log(&mut session.disk, timeout);
+        Ok(least.max(self.holder_times.wait_for(holder, None, log.as_ref())?))
     }
 
     /// Adds the steps of `--unregistered`. A path that is known to be registered uses its own key.
@@ -202,7 +206,7 @@ impl Args {
         if state.reservation.is_some() && prepared.refusals.is_empty() {
             change.remarks.push(format!(
                 "the holder has {:?} to defend its reservation before CLEAR is sent; a holder that never defends, such as fence_scsi, loses the disk even if it is alive",
-                self.defence_wait_time(state)?
+                self.defence_wait_time(session, state)?
             ));
         }
         Ok(())
@@ -216,7 +220,8 @@ impl Args {
         key: Key,
         before: &PersistentState,
     ) -> Result<(), Failure> {
-        let end = clock::since_boot() + self.defence_wait_time(before)?;
+        let wait = self.defence_wait_time(sender.session, before)?;
+        let end = clock::since_boot() + wait;
         let others = |state: &PersistentState| {
             let keys = state.registrations.iter().map(|entry| entry.key);
             let mut keys: Vec<Key> = keys.filter(|other| *other != key).collect();
@@ -252,16 +257,19 @@ impl Args {
     }
 }
 
-/// Returns the command that clears the disk from this host. `times` is for `--holder-times`.
+/// Returns the command that clears the disk from this host. `needs_times` adds placeholders for
+/// the holder's settings.
 pub(in crate::disk) fn clear_command(
     session: &Session,
     reading: &Reading,
-    times: Option<&str>,
+    needs_times: bool,
 ) -> String {
-    let option = match times {
-        _ if is_certain_holder(session, reading) => String::new(),
-        Some(times) => format!(" --unregistered --holder-times {times}"),
-        None => " --unregistered".to_owned(),
+    let option = if is_certain_holder(session, reading) {
+        ""
+    } else if needs_times {
+        " --unregistered --holder-times TIMES --holder-cluster NAME"
+    } else {
+        " --unregistered"
     };
     let wwid = session.disk.identity.wwid.as_ref();
     let wwid = wwid.filter(|_| is_unstable_name(session.name()));

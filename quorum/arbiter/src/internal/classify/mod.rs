@@ -5,8 +5,10 @@
 
 mod contents;
 mod keys;
+mod log;
 mod partitions;
 mod source;
 
 pub use contents::{Content, Contents, SEARCHED_MIB, first_data};
 pub use keys::{DATA_DISK_MAGIC, FENCE_AGENT_MAGIC, KeyFormat, POWER_CYCLE_MARK_PREFIX};
+pub use log::find_log;
