@@ -138,6 +138,9 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     let mut config = Config::new(mode, &args.cluster, node, times);
     ready.check_enforcement(&config).map_err(refusal)?;
     let disk = ready.disk();
+    config.policy = policy(args);
+    // This reads blocks, so it precedes the log, which takes the disk's devices.
+    super::eviction::plan(args, disk, &mut config)?;
     let log = args
         .log
         .as_ref()
@@ -145,8 +148,6 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
         .transpose()?;
     let count = u16::try_from(disk.paths.len()).map_err(|_| too_many_paths_error(disk))?;
     config.paths = count;
-    config.policy = policy(args);
-    super::eviction::plan(args, disk, &mut config)?;
     // With --mount, skip this check. Files on that file system are readable only once this node
     // holds the disk.
     if let (Some(contender), Some(log)) = (args.contender(&config), &log) {
@@ -367,6 +368,11 @@ pub(super) fn refusal(error: SetupError) -> Failure {
              --accept-shared-content",
         ),
         SetupError::NotEnforced(_) => Failure::new(Exit::Unsupported, message, WITNESS_ADVICE),
+        SetupError::Unfit(_) => Failure::new(
+            Exit::Unsupported,
+            message,
+            "choose another disk, or connect all hosts through the same single gateway",
+        ),
         SetupError::Lock(error) => failure_from_start_error(&error.into()),
         SetupError::SessionInUse(_) => Failure::new(
             Exit::Conflict,

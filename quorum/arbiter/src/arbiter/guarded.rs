@@ -86,6 +86,7 @@ fn refusal(error: SetupError) -> StartError {
         | SetupError::OpenHangs(_)
         | SetupError::FlushHangs(_)
         | SetupError::NotEnforced(_)
+        | SetupError::Unfit(_)
         | SetupError::NotSimulated => "run `qctl disk check`",
     };
     io::Error::new(io::ErrorKind::InvalidInput, format!("{error}; {advice}")).into()

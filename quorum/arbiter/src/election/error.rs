@@ -184,8 +184,10 @@ impl Error {
                 "name that disk; if all nodes have changed to the new one, see \
                  `Builder::accept_wwid`",
             ),
-            SetupError::NotEnforced(_) => Self::new(ErrorKind::Unsupported, error)
-                .advise("use a disk that enforces reservations"),
+            SetupError::NotEnforced(_) | SetupError::Unfit(_) => {
+                Self::new(ErrorKind::Unsupported, error)
+                    .advise("use a disk that enforces reservations")
+            }
             SetupError::Record { .. } => {
                 Self::new(ErrorKind::Host, error).advise("make that file readable")
             }

@@ -60,6 +60,9 @@ pub enum SetupError {
          cannot fence a failed owner"
     )]
     NotEnforced(String),
+    /// The disk has failed the admission test, for this reason.
+    #[error("not started: {0}, so two nodes could own it at once")]
+    Unfit(String),
     /// The lock of a nexus was not taken.
     #[error(transparent)]
     Lock(#[from] LockError),

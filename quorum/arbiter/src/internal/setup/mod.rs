@@ -10,8 +10,8 @@
 //! | [`ReadyDisk::contend`] | takes the host's lock, starts the arbiter | feeds the arbiter |
 //!
 //! Each step needs the result of the previous one, so no caller can skip a guard. [`Guards`] has
-//! no default, so each caller must state its choice for a new one. Nothing is registered or
-//! reserved before the last step.
+//! no default, so each caller must state its choice for a new one. Nothing is reserved before
+//! the last step, and only [`ReadyDisk::check_enforcement`] registers a key.
 
 mod drain;
 mod enforcement;
@@ -156,11 +156,12 @@ impl ReadyDisk {
         &mut self.disk
     }
 
-    /// Tests that the disk refuses this host, if another node holds it. Call this before a
-    /// [`Lun`] takes the disk's devices. A cluster tests its disks from the running service.
+    /// Tests that the disk refuses this host if another node holds it, or that its paths agree if
+    /// it is free. Call this before a [`Lun`] takes the disk's devices. A cluster tests its disks
+    /// from the running service.
     ///
     /// # Errors
-    /// [`SetupError::NotEnforced`].
+    /// [`SetupError::NotEnforced`], [`SetupError::Unfit`].
     pub fn check_enforcement(&mut self, config: &Config) -> Result<(), SetupError> {
         enforcement::check(&mut self.disk, config)
     }

@@ -138,6 +138,27 @@ fn a_service_keeps_the_session_that_its_previous_version_had() {
     assert!(keep(2).is_some(), "a later term keeps it too");
 }
 
+#[test]
+fn a_free_disk_is_refused_if_its_paths_keep_separate_reservations() {
+    let dir = TestDir::new("setup-gateways");
+    let check = |file: &str| {
+        let name = format!("emu:{}?nexus=b", dir.path().join(file).display());
+        let mut second = scsi::disk::open(&name, &Options::default()).unwrap();
+        let mut ready = prepare(&dir, UNUSED, |it| it.paths.append(&mut second.paths)).unwrap();
+        let times = Profile::Classic.times(Mode::Persistent);
+        let config = Config::new(Mode::Persistent, "alpha", NodeNumber(1), times);
+        let result = ready.check_enforcement(&config);
+        for path in ready.disk().paths.chunks_mut(1) {
+            let state = scsi::internal::read_state(path, super::OPEN_TIMEOUT).unwrap();
+            assert!(state.registrations.is_empty());
+        }
+        result
+    };
+    check("disk").unwrap();
+    let refusal = check("gateway").unwrap_err().to_string();
+    assert!(refusal.contains("separate reservations"), "{refusal}");
+}
+
 /// Prepares an emulated disk, whose description `edit` changes before the guards see it.
 fn prepare(
     dir: &TestDir,
