@@ -508,9 +508,19 @@ fn a_command_that_hands_its_work_to_a_daemon_is_refused() {
         let (docker, wrapper) = (world.file("docker"), world.file("wrapper"));
         test_support::write_script(&docker, "#!/bin/sh\nexit 7\n");
         test_support::write_script(&wrapper, "#!/bin/sh\nexit 7\nsystemctl start db\n");
+        let podman = world.file("podman");
+        test_support::write_script(&podman, "#!/bin/sh\nexit 7\n");
+        let podman = podman.to_str().unwrap();
+        for option in ["--cgroups=disabled", "--cgroups split"] {
+            let command = Vec::from_iter([podman, "run"].into_iter().chain(option.split(' ')));
+            assert_eq!(world.start(1, &[], &command).wait_for_exit().0, Some(7));
+        }
         let (docker, wrapper) = (docker.to_str().unwrap(), wrapper.to_str().unwrap());
         for (command, daemon) in [
             (&[docker, "run", "db"][..], "dockerd"),
+            (&[docker, "compose", "exec", "db", "server"], "dockerd"),
+            (&[podman, "run", "--rm", "db"], "its own cgroup"),
+            (&[podman, "exec", "db", "server"], "its own cgroup"),
             (&[wrapper], "systemd"),
         ] {
             let (code, printed) = world.start(1, &["--again"], command).wait_for_exit();

@@ -56,7 +56,8 @@ pub(crate) fn check_program_runnable(command: &[OsString]) -> Result<(), Failure
 pub(crate) fn reject_delegation(command: &[OsString]) -> Result<(), Failure> {
     let words = Vec::from_iter(command.iter().map(|word| word.display().to_string()));
     let directory = std::env::current_dir().unwrap_or_default();
-    let Some(delegation) = Search::on_this_node(directory.to_str()).command(&words) else {
+    let mut search = Search::on_this_node(directory.to_str()).within_cgroup();
+    let Some(delegation) = search.command(&words) else {
         return Ok(());
     };
     Err(Failure::new(

@@ -3,7 +3,7 @@
 //! The search guards against mistakes. It runs nothing, so it cannot see what a compiled program
 //! does, or a script that computes its commands.
 
-use super::tools::{detect_engine, detect_systemd, is_among};
+use super::tools::{detect_engine, detect_escape, detect_systemd, is_among};
 use super::{Delegation, shell};
 use crate::tools::SEARCH_PATH;
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,6 +64,8 @@ pub struct Search {
     directory: Option<PathBuf>,
     /// The service whose commands are searched. Its script may start the service itself.
     service: String,
+    /// Whether a process counts as delegated if a container takes it out of the command's cgroup.
+    is_confined: bool,
     variables: BTreeMap<String, String>,
     visited: BTreeSet<PathBuf>,
     bytes: usize,
@@ -84,6 +86,15 @@ impl Search {
     pub fn of_service(self, service: &str) -> Self {
         Self {
             service: service.trim_end_matches(".service").to_owned(),
+            ..self
+        }
+    }
+
+    /// Also finds `docker exec`, and `podman` with a cgroup of its own.
+    #[must_use]
+    pub fn within_cgroup(self) -> Self {
+        Self {
+            is_confined: true,
             ..self
         }
     }
@@ -190,7 +201,12 @@ impl Search {
             };
             return counts.then_some(found);
         }
-        detect_engine(program, rest).or_else(|| self.file(&expanded, rest, is_code, origin))
+        (self.engine(program, rest)).or_else(|| self.file(&expanded, rest, is_code, origin))
+    }
+
+    fn engine(&self, program: &str, arguments: &[String]) -> Option<Delegation> {
+        let escape = || detect_escape(program, arguments).filter(|_| self.is_confined);
+        detect_engine(program, arguments).or_else(escape)
     }
 
     fn file(
@@ -209,7 +225,7 @@ impl Search {
         let program = path.file_name()?.to_str()?;
         // The name may be a link to a client, and a client may be a script that passes on `"$@"`.
         if is_among("docker docker-compose", program) {
-            return detect_engine(program, arguments);
+            return self.engine(program, arguments);
         }
         if self.bytes > BYTES_MAX || !self.visited.insert(path.clone()) {
             return None;

@@ -17,7 +17,8 @@ struct Syntax {
 const CONTAINERS: Syntax = Syntax {
     valued: "-H --host -c --context --config -l --log-level --tlscacert --tlscert --tlskey -f --file \
              -p --project-name --project-directory --profile --env-file --ansi --parallel \
-             --progress -n --namespace -a --address --url --connection --identity",
+             --progress -n --namespace -a --address --url --connection --identity --root \
+             --runroot --runtime --cgroup-manager --storage-driver",
     nouns: "container compose stack service task tasks pod kube",
     starts: "run start restart unpause up deploy scale play watch",
 };
@@ -91,6 +92,29 @@ pub(super) fn detect_engine(program: &str, arguments: &[String]) -> Option<Deleg
     syntax
         .start_operands(arguments)
         .map(|_| Delegation::new(by, instead))
+}
+
+/// Detects a process in a container that is outside the caller's cgroup.
+pub(super) fn detect_escape(program: &str, arguments: &[String]) -> Option<Delegation> {
+    let calls = |starts| {
+        Syntax {
+            starts,
+            ..CONTAINERS
+        }
+        .start_operands(arguments)
+    };
+    let by = match program {
+        "docker" | "docker-compose" | "docker-compose-v1" | "docker.compose" => "dockerd",
+        "nerdctl" | "ctr" => "containerd",
+        "podman" | "podman-remote" => "a container with its own cgroup",
+        _ => return None,
+    };
+    let stays = |words: &[String]| {
+        let line = format!(" {} ", words.join(" ").replace("--cgroups ", "--cgroups="));
+        line.contains(" --cgroups=disabled ") || line.contains(" --cgroups=split ")
+    };
+    let escapes = (calls("exec").is_some() || calls("run").is_some()) && !stays(arguments);
+    escapes.then(|| Delegation::new(by, CONTAINER_ADVICE))
 }
 
 /// Detects a request to systemd. Also returns the unit, if the command spells out its name.
