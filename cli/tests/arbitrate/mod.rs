@@ -191,7 +191,6 @@ fn wrong_arguments_end_with_1_and_change_nothing() {
         &["--node=0"][..],
         &["--grace=5"],
         &["--profile=slow"],
-        &["--then=x"],
         &["--watchdog-nowayout-ok"],
         // A watchdog timeout in whole seconds does not fit this profile.
         &["--watchdog=/dev/null", "--profile=fast"],
@@ -200,6 +199,17 @@ fn wrong_arguments_end_with_1_and_change_nothing() {
         assert_eq!(output.status.code(), Some(1), "{wrong:?}");
     }
     assert_eq!(world.registrations(), 0);
+}
+
+#[test]
+fn the_removed_option_then_is_refused_with_its_upgrade_step() {
+    let world = World::new();
+    for then in [&["--then=x"][..], &["--then", "x"]] {
+        let (code, printed) = world.start(1, then, &[]).wait_for_exit();
+        assert_eq!(code, Some(1), "{printed}");
+        assert!(printed.contains("DISK -- CMD"), "{printed}");
+        assert!(!printed.contains("-- --then"), "{printed}");
+    }
 }
 
 #[test]

@@ -9,6 +9,7 @@
 mod arbitration;
 mod checking;
 mod hostile;
+mod moving;
 mod other_disk;
 mod own_key;
 mod pauses;

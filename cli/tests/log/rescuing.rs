@@ -167,6 +167,8 @@ fn a_damaged_copy_of_the_superblock_harms_nothing() {
     assert_eq!((code, &verified["verdict"]), (0, &"degraded".into()));
     assert_eq!(verified["next_lsn"], "31");
     assert!(world.run("log show q").contains("degraded"));
+    let salvaged = world.run("log salvage q copy");
+    assert!(salvaged.contains("the log was degraded"), "{salvaged}");
 }
 
 #[test]

@@ -12,6 +12,9 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 /// after `qctl`. PowerShell is not listed, because a cmdlet does not start with a program name.
 const OMITTED_PROGRAM_NAMES: [&str; 4] = ["pcs", "crm", "ha-manager", "qctl"];
 
+/// The upgrade step for an option that version 0.1.6 had.
+const INSTEAD_OF_THEN: &str = "qctl arbitrate DISK -- CMD   (--then is gone, because its command was never stopped; keep CMD in the foreground)";
+
 /// Returns the equivalent `qctl` command, filled in with the names that the user typed.
 fn hint(typed: &[String]) -> Option<String> {
     let is_option = |word: &&String| word.starts_with('-');
@@ -113,6 +116,9 @@ pub(crate) fn for_error(error: &clap::Error) -> Option<String> {
     let is_refused = |one: &String| one == word || is_option && one.starts_with(word.as_str());
     let unknown = typed.iter().position(is_refused)?;
     let (before, rest) = typed.split_at(unknown);
+    if word == "--then" && before.iter().any(|one| one == "arbitrate") {
+        return Some(INSTEAD_OF_THEN.to_owned());
+    }
     let equivalent = sg_persist::hint(before, rest);
     if is_option || equivalent.is_some() {
         return equivalent;

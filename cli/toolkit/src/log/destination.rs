@@ -28,6 +28,7 @@ use quorum_arbiter::block::content;
 use quorum_arbiter::internal::classify::{Content, Contents, first_data};
 use quorum_arbiter::lun::Lun;
 use schemars::JsonSchema;
+use scsi::disk::internal::has_typed_prefix;
 use scsi::disk::internal::partition_mappings;
 use scsi::linux::{BlockDevice, Roots, block_device, loop_devices_on};
 use serde::Serialize;
@@ -668,6 +669,7 @@ fn confirm(
                 "no option overrides this; qctl disk show {disk}   (who registered the keys)\n\
                  to remove the keys, make sure that no other software uses the disk, that {first}, and that {second}; then run\n\
                  qctl disk pr clear {disk} --unregistered --yes\n\
+                 if it asks for them, add the holder's --holder-times and --holder-cluster\n\
                  only if it refuses because this host holds the reservation:\n\
                  qctl disk pr clear {disk} --yes"
             )
@@ -736,7 +738,7 @@ fn check_wwid(plan: &Plan, prefix: &str) -> Result<(), Failure> {
     let wwid = plan.device.as_ref().and_then(|device| device.wwid.clone());
     let name = plan.place.path.display();
     match wwid {
-        Some(wwid) if !prefix.is_empty() && wwid.starts_with(prefix) => Ok(()),
+        Some(wwid) if has_typed_prefix(&wwid, prefix) => Ok(()),
         Some(wwid) => Err(Failure::new(
             Exit::Unsafe,
             format!("{name} is on the disk with the WWID {wwid}, not {prefix}..."),

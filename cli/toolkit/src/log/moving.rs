@@ -17,6 +17,7 @@ use crate::common::output::{HEADING_STYLE, HEALTHY_STYLE, Report};
 use crate::common::words::quoted;
 use crate::disk::audit;
 use crate::disk::plan::Consent;
+use crate::disk::times::DEFAULT_CLUSTER_NAME;
 use qlog::internal::{MoveError, finish_move, move_log, peek_any};
 use qlog::storage::FileStorage;
 use qlog::{Claim, Fencing, Format, Inactive, OpenError, Owner, Root, Storage};
@@ -110,11 +111,17 @@ impl<'a> Move<'a> {
         let taken = args.taking.disk.as_deref();
         if taken.is_some_and(|disk| args.to == Path::new(disk) && disk.starts_with("iscsi:")) {
             let (old, new) = (quoted(path.display()), quoted(args.to.display()));
+            let name = Some(root.cluster.name.as_str()).filter(|name| !name.is_empty());
+            let name = name.or(args.taking.cluster.as_deref());
+            let name = quoted(name.unwrap_or(DEFAULT_CLUSTER_NAME));
             return Err(Failure::usage(
                 "over iscsi://, a log cannot move onto the disk that its contenders reserve",
                 format!(
-                    "stop all contenders, free the disk, and run: qctl log salvage {old} {new}; \
-                     then delete {old}, and run: qctl log activate {new} --source-is-gone"
+                    "stop all contenders, and free the disk: qctl disk pr clear {new} --unregistered \
+                     --holder-times TIMES --holder-cluster {name} --yes, where TIMES is their \
+                     --profile or --takeover\n\
+                     qctl log salvage {old} {new}\n\
+                     delete {old}, and run: qctl log activate {new} --source-is-gone"
                 ),
             ));
         }

@@ -4,6 +4,7 @@
 use super::destination::{Destination, Plan, Wish, leaves_room};
 use super::json::{self, Lsn, Place, Refusal};
 use super::progress::Bar;
+use super::view::Verdict;
 use super::{create, failure, location, unit};
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
@@ -146,6 +147,7 @@ impl Args {
             plan,
             asked,
             salvaged,
+            verdict: Verdict::of(&found),
             warning,
         };
         context.output.report(&report)?;
@@ -209,6 +211,8 @@ struct SalvageReport {
     plan: Plan,
     asked: Format,
     salvaged: Salvaged,
+    /// The state of the old log.
+    verdict: Verdict,
     warning: Option<String>,
     audit: audit::Event,
 }
@@ -309,9 +313,18 @@ impl Report for SalvageReport {
                 "{WARNING_STYLE}older{WARNING_STYLE:#}       the newest list of objects is lost, so an earlier list was used"
             )?;
         }
-        match &salvaged.damage {
-            Some(damage) => writeln!(page, "{WARNING_STYLE}left out{WARNING_STYLE:#}    {damage}"),
-            None => writeln!(page, "left out    nothing: the log was intact"),
+        match (&salvaged.damage, self.verdict) {
+            (Some(damage), _) => {
+                writeln!(page, "{WARNING_STYLE}left out{WARNING_STYLE:#}    {damage}")
+            }
+            (None, Verdict::Good) => writeln!(page, "left out    nothing: the log was intact"),
+            (None, Verdict::Degraded) => writeln!(
+                page,
+                "left out    nothing: the log was degraded, but had lost no data"
+            ),
+            (None, Verdict::Corrupt) => {
+                writeln!(page, "left out    no record, but the log was corrupt")
+            }
         }?;
         let next = failure::activation_hint(&self.plan.place.path.display().to_string());
         writeln!(page, "next        {next}")
