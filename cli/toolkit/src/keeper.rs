@@ -30,7 +30,8 @@ impl Role {
     pub(crate) fn run(self) -> Result<Exit, Failure> {
         match self {
             Self::Keeper(keeper) => Ok(keeper.run()?),
-            Self::Guard => Ok(run_guard()?),
+            // The command of `arbitrate` has only processes.
+            Self::Guard => Ok(run_guard(|_| true)?),
         }
     }
 }

@@ -109,7 +109,7 @@ impl Role {
     pub fn run(self) -> Result<Exit, RoleError> {
         match self {
             Self::Keeper(args) => args.run(),
-            Self::Guard => run_guard(),
+            Self::Guard => run_guard(monitor::outside::silence_for_guard),
             Self::Template(socket) => template::serve(socket)
                 .map(|()| Exit::Done)
                 .map_err(|error| io_failure("cannot supervise the command", &error)),

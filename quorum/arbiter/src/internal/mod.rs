@@ -34,7 +34,7 @@ pub mod wall_clock;
 
 /// The process that acts for a program's keepers if they fail together with it.
 pub mod guard {
-    pub use crate::keeper::guard::{Guard, ROLE, probe, serve};
+    pub use crate::keeper::guard::{Guard, ROLE, Silence, probe, serve};
 }
 
 /// The process from which a monitor forks its keepers.

@@ -67,8 +67,8 @@ impl KeeperRole {
 ///
 /// # Errors
 /// Returns what the process should print, and its exit code.
-pub fn run_guard() -> Result<Exit, RoleError> {
-    super::guard::serve().map_err(|error| io_failure("cannot guard commands", &error))?;
+pub fn run_guard(silence: super::guard::Silence) -> Result<Exit, RoleError> {
+    super::guard::serve(silence).map_err(|error| io_failure("cannot guard commands", &error))?;
     Ok(Exit::Done)
 }
 

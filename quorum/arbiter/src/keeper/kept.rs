@@ -4,7 +4,7 @@
 use super::ROLE;
 use super::cgroup::Cgroup;
 use super::family::{Family, Freezing};
-use super::guard::{self, Ward};
+use super::guard::{self, Guard, Ward};
 use super::keep::DeadlineAction;
 use super::message::{KeeperOrder, Report, nanoseconds};
 use super::pre_exec::pass_descriptors;
@@ -48,6 +48,8 @@ pub struct Job {
     pub(super) timer: Option<OwnedFd>,
     pub(super) output: Option<OwnedFd>,
     pub(super) guard: Option<Arc<guard::Shared>>,
+    /// The file that describes the command's resource to the guard.
+    pub(super) resource: Option<PathBuf>,
 }
 
 impl Job {
@@ -66,6 +68,7 @@ impl Job {
             timer: None,
             output: None,
             guard: None,
+            resource: None,
         }
     }
 
@@ -197,6 +200,7 @@ impl SupervisedCommand {
     /// Resumes a frozen command, with `until` as its deadline.
     pub fn thaw(&self, until: Instant) {
         self.send(KeeperOrder::Thaw(until.elapsed_since_zero()));
+        self.channel.ward.iter().for_each(Ward::finish_thaw);
     }
 
     /// Makes the keeper shut down the file system of `mount` if this process dies.
@@ -236,6 +240,20 @@ impl SupervisedCommand {
 
     fn send(&self, order: KeeperOrder) {
         self.channel.send(order);
+    }
+}
+
+impl Guard {
+    /// Announces that the resource of a frozen command is restored next, for a thaw until `until`.
+    pub fn begin_restore(command: &SupervisedCommand, until: Instant) {
+        if let Some(ward) = &command.channel.ward {
+            ward.begin_restore(until.elapsed_since_zero());
+        }
+    }
+
+    /// Ends the cover of a command whose processes are dead and whose resource has been removed.
+    pub fn release(command: SupervisedCommand) {
+        command.channel.ward.iter().for_each(Ward::remove);
     }
 }
 
@@ -364,7 +382,7 @@ fn listen_for_reports(
     while final_report.is_none() && !(kill_orphans() & left.destroy()) {
         std::thread::sleep(KILL_INTERVAL);
     }
-    channel.ward.iter().for_each(Ward::remove);
+    channel.ward.iter().for_each(Ward::end_processes);
     // Report only now, when everything that the keeper held has been released.
     notify(final_report.map_or(CommandUpdate::KeeperDied, CommandUpdate::Told));
 }

@@ -10,6 +10,7 @@ use super::protocol::{Refusal, Start, State, Status, instant, nanoseconds};
 use super::supervised::{DueAction, SupervisedGroup};
 use crate::kinds::worker::NOTIFY_PATH_VAR;
 use crate::kinds::{HostFacts, Outcome, Place, RestoreStage, ShutdownStage};
+use quorum_arbiter::internal::guard::Guard;
 use quorum_arbiter::keeper::{CommandUpdate, DeadlineAction, Freezing, Job, SupervisedCommand};
 use quorum_core::Instant;
 use quorum_core::kinds::TypeFacts;
@@ -182,7 +183,10 @@ impl Entry {
 
     /// Frees the descriptors of a group that is completely gone.
     pub(super) fn release_handles(&mut self) {
-        (self.notify_socket, self.kept) = (None, None);
+        self.notify_socket = None;
+        if let Some(kept) = self.kept.take() {
+            Guard::release(kept);
+        }
     }
 
     /// Returns whether both entries belong to the same cluster group and assignment.
@@ -239,6 +243,9 @@ impl Entry {
 
     pub(super) fn thaw(&mut self, at: Instant, until: Instant) -> Result<(), Refusal> {
         self.group.thaw(at, until)?;
+        if self.group.state == State::Frozen {
+            self.with_keeper(|kept| Guard::begin_restore(kept, until));
+        }
         self.thaw_until = Some(until);
         Ok(())
     }

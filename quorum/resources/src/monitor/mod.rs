@@ -23,7 +23,8 @@
 //! A resource can have state on the host besides its processes. For example, an address exists
 //! apart from its worker. The monitor hides such a resource from clients while the group is frozen,
 //! restores it before the group resumes, and removes its leftovers when the group is dead. Each
-//! resource has its own threads, so a slow resource does not delay the others.
+//! resource has its own threads, so a slow resource does not delay the others. The guard hides the
+//! resources of a monitor that is stopped or dead.
 //!
 //! Invariants:
 //! * a monitor never decides what runs: it starts groups only on request, and restarts nothing;

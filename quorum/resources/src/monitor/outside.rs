@@ -142,7 +142,7 @@ pub fn freeze(resources: &[StartedResource]) -> Vec<Outcome> {
     // Hide the resources in parallel, so that a slow resource does not delay the removal of an
     // address.
     threads::map_concurrently(resources, |one| {
-        one.silence()?;
+        silence(&one.note)?;
         if !one.are_processes_known {
             return Err(Trouble("its processes were not found".into()));
         }
@@ -171,13 +171,21 @@ impl StartedResource {
     pub(crate) fn processes(&self) -> BTreeSet<Pid> {
         self.family.members()
     }
+}
 
-    fn silence(&self) -> Outcome {
-        descriptors::make_room();
-        let place = self.note.place.clone();
-        let place = place.filter(|place| !TypeFacts::of(&place.kind).is_command());
-        place.map_or(Ok(()), |place| open(place)?.silence())
-    }
+/// Hides the resource that a group's file describes, and returns whether that worked. The guard
+/// calls this for a monitor that is stopped or dead.
+#[must_use]
+pub fn silence_for_guard(group_file: &Path) -> bool {
+    descriptors::make_room();
+    places::read_group_file(group_file).is_ok_and(|note| silence(&note).is_ok())
+}
+
+fn silence(note: &Note) -> Outcome {
+    descriptors::make_room();
+    let place = note.place.clone();
+    let place = place.filter(|place| !TypeFacts::of(&place.kind).is_command());
+    place.map_or(Ok(()), |place| open(place)?.silence())
 }
 
 /// Returns the PID of the process that listens on this socket. The kernel reports the PID even if

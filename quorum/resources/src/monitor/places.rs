@@ -144,6 +144,11 @@ impl MonitorLocations {
         Ok((cgroup, lock))
     }
 
+    /// Returns the file that describes a group.
+    pub(super) fn group_file(&self, group: &str) -> PathBuf {
+        self.groups.join(group)
+    }
+
     /// Opens a group's notify socket, under a name that no earlier monitor has used.
     pub(super) fn open_notify_socket(&self, number: u64) -> io::Result<NotifySocket> {
         let name = format!("{}.{number}", std::process::id());
@@ -220,14 +225,19 @@ pub(super) fn read_group_files(directory: &Path) -> io::Result<Vec<(String, Note
         let Ok(name) = entry?.file_name().into_string() else {
             continue;
         };
-        if let Some(file) = unless_missing(File::open(directory.join(&name)))? {
-            let mut text = Vec::new();
-            let read = file.take(GROUP_FILE_BYTES_MAX).read_to_end(&mut text);
-            let note = read.ok().and_then(|_| serde_json::from_slice(&text).ok());
-            notes.push((name, note.unwrap_or_default()));
+        if let Some(note) = unless_missing(read_group_file(&directory.join(&name)))? {
+            notes.push((name, note));
         }
     }
     Ok(notes)
+}
+
+/// Returns the contents of a group's file. Fails if it cannot be opened.
+pub(super) fn read_group_file(path: &Path) -> io::Result<Note> {
+    let mut text = Vec::new();
+    let read = (File::open(path)?.take(GROUP_FILE_BYTES_MAX)).read_to_end(&mut text);
+    let note = read.ok().and_then(|_| serde_json::from_slice(&text).ok());
+    Ok(note.unwrap_or_default())
 }
 
 fn unless_missing<T>(opened: io::Result<T>) -> io::Result<Option<T>> {

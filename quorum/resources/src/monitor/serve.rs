@@ -433,8 +433,9 @@ impl Monitor {
             .map_err(|error| refusal_from_io_error(&error))?;
         let name = start.group.clone();
         let on_fate = move |fate| send_event(GroupEvent::Fate(fate));
+        let resource = start.has_worker().then(|| self.places.group_file(&name));
         let deadline = |job| {
-            let job = Guard::cover(self.guard.as_ref(), job);
+            let job = Guard::cover(self.guard.as_ref(), job, resource.as_deref());
             self.keeper_timer.share(&self.deadline, job)
         };
         let entry = Entry::start(start, number, &self.places, deadline, on_fate, on_hook_done);

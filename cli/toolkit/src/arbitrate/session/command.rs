@@ -50,7 +50,7 @@ impl Session<'_> {
         let job = Job::new(command, ownership.proved_until(), at_the_end)
             .with(self.environment())
             .in_cgroup(self.command_cgroup());
-        let job = Guard::cover(self.guard.as_ref(), job);
+        let job = Guard::cover(self.guard.as_ref(), job, None);
         let inbox = self.inbox_tx.clone();
         let kept = self.arbiter.lock_descriptors().and_then(|locks| {
             SupervisedCommand::start(job.holding(locks), move |fate| {

@@ -13,13 +13,17 @@
 //! * the table has each deadline before the keeper does, so the guard never acts early;
 //! * the program never waits for the guard, and a new guard finds everything in the table;
 //! * a keeper is ordered to freeze what the guard has frozen. It could otherwise wake up to an
-//!   extended deadline, and take a frozen command for a running one. The usual thaw then applies.
+//!   extended deadline, and take a frozen command for a running one. The usual thaw then applies;
+//! * the same holds for a resource that the guard has [hidden](silencing) since its last thaw
+//!   began, because the guard may have undone what that thaw restored.
 
 mod launch;
+mod silencing;
 mod table;
 mod watch;
 
 pub use launch::probe;
+pub use silencing::Silence;
 pub use watch::serve;
 
 use super::deadline::Deadline;
@@ -35,10 +39,11 @@ use nix::unistd::Pid;
 use std::io::{self, Read};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use table::{CgroupId, Record, Table};
+use table::{CgroupId, FileId, Record, Table};
 
 /// The hidden first argument that makes a program run as a guard.
 pub const ROLE: &str = "keep-guard";
@@ -79,6 +84,8 @@ struct Row {
     /// The time before which the guard's freezes need no order: the keeper has had one since, or a
     /// thaw has undone them.
     settled_at: Duration,
+    /// When the program last began to restore the command's resource.
+    restored_at: Duration,
 }
 
 impl Guard {
@@ -109,9 +116,11 @@ impl Guard {
         start(report.clone()).map_err(report).ok()
     }
 
-    /// Puts the job's command under `guard`.
+    /// Puts the job's command under `guard`. If the file `resource` describes more that the command
+    /// has on the host, the guard passes it to [`Silence`] in place of a stopped or dead program.
     #[must_use]
-    pub fn cover(guard: Option<&Self>, mut job: Job) -> Job {
+    pub fn cover(guard: Option<&Self>, mut job: Job, resource: Option<&Path>) -> Job {
+        job.resource = resource.map(Path::to_owned);
         job.guard = guard.map(|guard| Arc::clone(&guard.shared));
         job
     }
@@ -192,17 +201,18 @@ impl Shared {
     /// Orders the keepers to freeze what the guard has frozen.
     fn order_freezes(&self) {
         let rows = self.lock().rows.len();
-        for index in 0..rows {
-            let mut state = self.lock();
-            if let Some(row) = &mut state.rows[index]
-                && row.record.grace.is_none()
-                && let Some(keeper) = &row.keeper
-                && let Some(at) = self.table.frozen_at(index)
-                && at > row.settled_at
-            {
-                row.settled_at = at;
-                send(keeper, KeeperOrder::Fence);
-            }
+        (0..rows).for_each(|index| self.order_freeze(index));
+    }
+
+    fn order_freeze(&self, index: usize) {
+        if let Some(row) = &mut self.lock().rows[index]
+            && row.record.grace.is_none()
+            && let Some(keeper) = &row.keeper
+            && let Some(at) = self.table.frozen_at(index)
+            && (at > row.settled_at || self.table.silenced_at(index) > Some(row.restored_at))
+        {
+            row.settled_at = row.settled_at.max(at);
+            send(keeper, KeeperOrder::Fence);
         }
     }
 }
@@ -225,6 +235,7 @@ impl Ward {
             number: state.count,
             keeper: None,
             cgroup: job.cgroup.as_ref().and_then(CgroupId::of),
+            resource: job.resource.as_deref().and_then(FileId::of),
             until: job.until.elapsed_since_zero(),
             grace: match job.at_the_end {
                 DeadlineAction::Stop { grace } => Some(grace),
@@ -241,6 +252,7 @@ impl Ward {
             record,
             keeper: None,
             settled_at: now().elapsed_since_zero(),
+            restored_at: now().elapsed_since_zero(),
         });
         state.wake_guard();
         drop(state);
@@ -278,10 +290,34 @@ impl Ward {
         }
     }
 
+    /// Records that the program is about to restore the resource, for a thaw until `until`.
+    pub(super) fn begin_restore(&self, until: Duration) {
+        self.change(|row| {
+            row.record.until = row.record.until.max(until);
+            row.restored_at = now().elapsed_since_zero();
+        });
+        self.shared.lock().wake_guard();
+    }
+
+    /// Repeats a freeze that the keeper has ignored, because it came before the thaw just sent.
+    pub(super) fn finish_thaw(&self) {
+        self.shared.order_freeze(self.index);
+    }
+
+    /// Removes the row of a command whose processes are gone, unless it has a resource.
+    pub(super) fn end_processes(&self) {
+        self.remove_if(|record| record.resource.is_none());
+    }
+
     /// Removes the row of a command of which nothing is left.
     pub(super) fn remove(&self) {
+        self.remove_if(|_| true);
+    }
+
+    fn remove_if(&self, is_over: impl FnOnce(&Record) -> bool) {
         let mut state = self.shared.lock();
-        let row = state.rows[self.index].take_if(|row| row.record.number == self.number);
+        let row = state.rows[self.index]
+            .take_if(|row| row.record.number == self.number && is_over(&row.record));
         let _written_before = row.map(|_| self.shared.table.write(self.index, None));
     }
 

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | the deadline of a command that freezes has passed | freezes it, and never thaws it |
 //! | the deadline of a command that stops has passed | sends TERM for a stopped keeper, and later KILL |
+//! | such a deadline has passed under a stopped program, or the program is gone | hides the command's resource |
 //! | the program and the command's keeper are both gone | kills the command |
 //! | the program and all commands are gone | exits |
 
@@ -11,7 +12,8 @@ use super::super::deadline::Deadline;
 use super::super::family::{Family, Freezing};
 use super::super::job_transfer::receive_descriptors;
 use super::super::processes::{Process, ThreadState, children, descendants, thread_states};
-use super::table::{CgroupId, Record, Table};
+use super::silencing::{Silence, Silencer, Silencing};
+use super::table::{CgroupId, Record};
 use super::{launch, wake};
 use crate::host::now;
 use crate::host::realtime::make_thread_preferred;
@@ -22,10 +24,12 @@ use nix::sys::signal::{SigSet, Signal, kill, killpg};
 use nix::sys::time::TimeSpec;
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 use nix::unistd::Pid;
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long after a deadline the guard acts, so that a working keeper comes first.
@@ -46,7 +50,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// Fails if the system denies a resource, or if no program has started this process as its guard.
-pub fn serve() -> io::Result<()> {
+pub fn serve(silence: Silence) -> io::Result<()> {
     nix::sys::prctl::set_name(launch::NAME)?;
     // These signals are meant for the program, as in a keeper.
     SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP]).thread_block()?;
@@ -54,10 +58,14 @@ pub fn serve() -> io::Result<()> {
     let mut received = receive_descriptors(&socket)?.into_iter();
     socket.set_nonblocking(true)?;
     let mut watch = Watch {
-        table: received.next().ok_or(Errno::EBADF)?.into(),
+        shared: Arc::new(Silencer {
+            silence,
+            table: received.next().ok_or(Errno::EBADF)?.into(),
+            socket,
+        }),
+        program: Pid::parent(),
         deadline: received.next().map(Deadline::from),
         timer: TimerFd::new(ClockId::CLOCK_BOOTTIME, TimerFlags::TFD_CLOEXEC)?,
-        socket,
         is_orphaned: false,
         commands: BTreeMap::new(),
     };
@@ -65,13 +73,13 @@ pub fn serve() -> io::Result<()> {
     descriptors::reserve(descriptors::FOR_ONE_THREAD)?;
     oom::protect();
     let _best_effort = make_thread_preferred();
-    wake(&watch.socket);
+    wake(&watch.shared.socket);
     watch.run()
 }
 
 struct Watch {
-    socket: UnixStream,
-    table: Table,
+    shared: Arc<Silencer>,
+    program: Pid,
     deadline: Option<Deadline>,
     timer: TimerFd,
     /// Whether the program has died.
@@ -87,6 +95,7 @@ struct Watched {
     known: BTreeSet<Process>,
     listed_at: Duration,
     freezing: Freezing,
+    silencing: Silencing,
     /// When to kill a command that stops, once its deadline has passed.
     kill_at: Option<Duration>,
 }
@@ -122,7 +131,7 @@ impl Watch {
     fn read_socket(&mut self) -> bool {
         let mut has_news = false;
         while !self.is_orphaned {
-            match self.socket.read(&mut [0; 256]) {
+            match (&self.shared.socket).read(&mut [0; 256]) {
                 Ok(1..) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -135,7 +144,7 @@ impl Watch {
 
     /// Returns whether the whole table could be read.
     fn read_table(&mut self) -> bool {
-        let (records, is_complete) = self.table.read();
+        let (records, is_complete) = self.shared.table.read();
         let mut before = std::mem::take(&mut self.commands);
         for (index, record) in records {
             let same = before.remove(&index);
@@ -160,6 +169,10 @@ impl Watch {
                     continue;
                 }
                 dues.push(at + POLL_INTERVAL);
+                if command.record.resource.is_some() {
+                    // Its worker must not start again what is hidden below.
+                    command.freeze();
+                }
             }
             dues.extend(listing_due);
             let acts_at = command.acts_at(shared);
@@ -172,14 +185,44 @@ impl Watch {
                 at + CHECK_INTERVAL
             } else {
                 let is_frozen = command.freeze();
-                has_frozen |= self.table.record_freeze(*index, clock()).is_ok();
+                has_frozen |= self.shared.table.record_freeze(*index, clock()).is_ok();
                 if is_frozen { at + CHECK_INTERVAL } else { at }
             });
         }
         if has_frozen {
-            wake(&self.socket);
+            wake(&self.shared.socket);
         }
+        // All processes freeze first, so that none of them notices what is hidden.
+        dues.extend(self.silence_resources(at, shared));
         dues.into_iter().min()
+    }
+
+    /// Hides the resources that the program should have hidden. Returns when to continue.
+    fn silence_resources(&mut self, at: Duration, shared: Duration) -> Option<Duration> {
+        let is_program_at_work = LazyCell::new(|| {
+            let state = thread_states(self.program).first().copied();
+            matches!(state, Some(ThreadState::Running | ThreadState::Sleeping))
+        });
+        let mut is_pending = false;
+        for (index, command) in &mut self.commands {
+            let acts_at = command.acts_at(shared);
+            let Some(file) = &command.record.resource else {
+                continue;
+            };
+            let silencing = &mut command.silencing;
+            is_pending |= if self.is_orphaned {
+                // No deadline matters, because the next program ends all that this one has left.
+                !silencing.advance(&self.shared, *index, file, Duration::ZERO)
+            } else if at < acts_at {
+                false
+            } else if *is_program_at_work {
+                // It may yet be stopped before it has finished.
+                at < acts_at + CHECK_INTERVAL
+            } else {
+                !silencing.advance(&self.shared, *index, file, acts_at)
+            };
+        }
+        is_pending.then_some(at + POLL_INTERVAL)
     }
 
     /// Blocks until `due`, or until the socket is readable. Returns whether it is.
@@ -190,7 +233,7 @@ impl Watch {
         }
         let mut waited_for = vec![PollFd::new(self.timer.as_fd(), PollFlags::POLLIN)];
         if !self.is_orphaned {
-            waited_for.push(PollFd::new(self.socket.as_fd(), PollFlags::POLLIN));
+            waited_for.push(PollFd::new(self.shared.socket.as_fd(), PollFlags::POLLIN));
         }
         match poll(&mut waited_for, PollTimeout::NONE) {
             Ok(_) | Err(Errno::EINTR) => Ok(waited_for.get(1).and_then(PollFd::any) == Some(true)),
@@ -206,6 +249,7 @@ impl Watched {
             known: BTreeSet::new(),
             listed_at: clock(),
             freezing: Freezing::default(),
+            silencing: Silencing::default(),
             kill_at: None,
         }
     }
