@@ -126,7 +126,7 @@ impl Machine {
     /// Powers the machine off for good, and removes the cgroups that it has created as root.
     pub(crate) fn discard(&self) {
         self.power_off();
-        let Some(root) = Cgroup::root() else {
+        let Ok(Some(root)) = Cgroup::root() else {
             return;
         };
         // A monitor names its cgroup after the path of its socket.

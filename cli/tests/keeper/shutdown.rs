@@ -8,34 +8,11 @@ use std::process::Command;
 
 #[test]
 fn shutdown_honours_the_stop_time_and_leaves_no_processes() {
-    let has = |path| Path::new(path).exists();
-    let is_root = nix::unistd::geteuid().is_root();
-    if !is_root || !has("/lib/systemd/systemd") || quorum::keeper::Cgroup::root().is_none() {
-        return test_support::skip("it needs root, cgroup2 and systemd");
-    }
-    let _namespace = test_support::lock_for_mount_namespace();
-    let sources = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let folder = Folder::new();
+    let Some((folder, stderr)) = run_on_host("shuts-down.sh") else {
+        return;
+    };
     let shared = folder.file("shared");
-    std::fs::create_dir(&shared).unwrap();
-    let files = [
-        env!("CARGO_BIN_EXE_qctl"),
-        "dist/qctl.service",
-        "dist/qctl-groups.service",
-        "dist/qctl-shutdown.service",
-        "tests/keeper/shuts-down.sh",
-    ];
-    for file in files.map(|file| sources.join(file)) {
-        std::fs::copy(&file, shared.join(file.file_name().unwrap())).unwrap();
-    }
-    let ended = Command::new(sources.join("../quorum/tests/kinds_unit/host.sh"))
-        .arg(&shared)
-        .arg(shared.join("shuts-down.sh"))
-        .arg(&shared)
-        .output()
-        .unwrap();
     let read = |name| std::fs::read_to_string(shared.join(name)).unwrap_or_default();
-    let stderr = String::from_utf8_lossy(&ended.stderr);
     assert_eq!(read("without-cluster"), "inactive\n", "{stderr}");
     assert!(read("journal").contains("hello from the group"), "{stderr}");
     assert_eq!(read("restarted"), "the same process\n", "{stderr}");
@@ -50,4 +27,38 @@ fn shutdown_honours_the_stop_time_and_leaves_no_processes() {
     let order = "the command has stopped\nthe service stops\n";
     assert_eq!(read("order"), order, "{stderr}");
     assert_eq!(read("left"), "seen\n", "somebody is left at the end");
+}
+
+/// Runs a script on a host with systemd, with the program and its units in the folder `shared`.
+/// Returns the parent of that folder and the script's errors, or `None` if the test is skipped.
+pub(super) fn run_on_host(script: &str) -> Option<(Folder, String)> {
+    let has = |path| Path::new(path).exists();
+    let is_root = nix::unistd::geteuid().is_root();
+    if !is_root || !has("/lib/systemd/systemd") || quorum::keeper::Cgroup::root().unwrap().is_none()
+    {
+        test_support::skip("it needs root, cgroup2 and systemd");
+        return None;
+    }
+    let _namespace = test_support::lock_for_mount_namespace();
+    let sources = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let folder = Folder::new();
+    let shared = folder.file("shared");
+    std::fs::create_dir(&shared).unwrap();
+    let files = [
+        env!("CARGO_BIN_EXE_qctl"),
+        "dist/qctl.service",
+        "dist/qctl-groups.service",
+        "dist/qctl-shutdown.service",
+        &format!("tests/keeper/{script}"),
+    ];
+    for file in files.map(|file| sources.join(file)) {
+        std::fs::copy(&file, shared.join(file.file_name().unwrap())).unwrap();
+    }
+    let ended = Command::new(sources.join("../quorum/tests/kinds_unit/host.sh"))
+        .arg(&shared)
+        .arg(shared.join(script))
+        .arg(&shared)
+        .output()
+        .unwrap();
+    Some((folder, String::from_utf8_lossy(&ended.stderr).into_owned()))
 }

@@ -25,9 +25,31 @@ pub(super) fn is_frozen(pid: i32) -> bool {
     let cgroups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap();
     let own = cgroups.lines().find_map(|line| line.strip_prefix("0::/"));
     let cgroup = Cgroup::root()
+        .unwrap()
         .zip(own)
         .map(|(root, own)| Cgroup::at(root.directory().join(own)));
     state(pid) == Some('T') || cgroup.is_some_and(|one| one.is_frozen())
+}
+
+#[test]
+fn monitor_does_not_take_an_unreadable_mount_table_for_a_host_without_cgroups() {
+    if !nix::unistd::geteuid().is_root() {
+        return test_support::skip("it needs root");
+    }
+    let _namespace = test_support::lock_for_mount_namespace();
+    let folder = Folder::new();
+    let script = "mount -t tmpfs none /proc && exec \"$0\" \"$@\"";
+    let ended = std::process::Command::new("unshare")
+        .args(["--mount", "sh", "-c", script, env!("CARGO_BIN_EXE_qctl")])
+        .args([quorum::monitor::ROLE, "--socket"])
+        .arg(folder.file("monitor"))
+        .output()
+        .unwrap();
+    let stderr = String::from_utf8_lossy(&ended.stderr);
+    assert!(
+        !ended.status.success() && stderr.contains("/proc/self/mountinfo"),
+        "{stderr}"
+    );
 }
 
 #[test]

@@ -22,7 +22,7 @@ const APPEND_LOOP_SCRIPT: &str = "trap 'exit 3' TERM; while :; do echo >> $OUT; 
 /// Returns the monitor options for each way of freezing: control groups, if available, and signals.
 pub(crate) fn freezer_options() -> Vec<&'static [&'static str]> {
     let signals: &[&str] = &["--without-cgroups"];
-    if nix::unistd::geteuid().is_root() && Cgroup::root().is_some() {
+    if nix::unistd::geteuid().is_root() && Cgroup::root().unwrap().is_some() {
         return vec![&[], signals];
     }
     test_support::skip("the part with control groups needs root and cgroup2");
@@ -141,7 +141,9 @@ impl Drop for World {
         let _ended = self.monitor.wait();
         // The groups die with the monitor, but any control groups remain.
         let name = self.socket().to_string_lossy().replace('/', "-");
-        let Some(root) = Cgroup::root() else { return };
+        let Some(root) = Cgroup::root().unwrap() else {
+            return;
+        };
         let ours = Cgroup::at(root.directory().join("qctl").join(name.trim_matches('-')));
         if ours.directory().exists() {
             until("the control groups to be empty", || ours.remove().ok());

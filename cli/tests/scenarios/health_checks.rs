@@ -162,7 +162,10 @@ fn an_upgrade_a_freeze_and_a_hanging_check_disturb_nothing() {
     set(&world, "check=true check_failures=1");
     wait_for(&world, "is online on a");
 
-    if let Some(root) = quorum::keeper::Cgroup::root().filter(|_| has_cgroups(&world)) {
+    if let Some(root) = quorum::keeper::Cgroup::root()
+        .unwrap()
+        .filter(|_| has_cgroups(&world))
+    {
         let cgroup = root.directory().join(cgroup_of(&world.instances("web")[0]));
         let service = world.service("a").unwrap();
         kill(service, Signal::SIGSTOP).unwrap();

@@ -4,7 +4,7 @@
 //! After a shutdown, XFS writes nothing at all, and ext4 writes its journal's superblock once. f2fs
 //! and newer ntfs3 and btrfs also support the ioctl. Other file systems return ENOTTY.
 
-use crate::mounts::{Mount, Table};
+use crate::mounts::{Mount, Table, open_root};
 use nix::errno::Errno;
 use scsi::internal::hash::fnv1a64;
 use std::fs::File;
@@ -65,6 +65,6 @@ impl MountKey {
     pub fn shut_down(self) -> io::Result<()> {
         let table = Table::own()?;
         let mount = table.iter().find(|one| Self::from(*one) == self);
-        mount.map_or(Ok(()), |mount| Ok(shut_down(&mount.open_root()?)?))
+        mount.map_or(Ok(()), |mount| Ok(shut_down(&open_root(mount)?)?))
     }
 }

@@ -24,6 +24,11 @@ pub enum UsageKind {
         /// A description of the stacked device (`lvm vg-lv`, `md raid1`, `multipath`).
         what: String,
     },
+    /// The node may be mounted or used as swap space, because the kernel's tables are unreadable.
+    Unknown {
+        /// The table and the error.
+        why: String,
+    },
 }
 
 /// One use of one block node of the disk.
@@ -46,6 +51,7 @@ impl fmt::Display for Usage {
             UsageKind::Root => write!(f, "{node} carries this host's root file system"),
             UsageKind::Swap => write!(f, "{node} is in use as swap"),
             UsageKind::HeldBy { holder, what } => write!(f, "{node} is held by {holder} ({what})"),
+            UsageKind::Unknown { why } => write!(f, "{node} may be in use (cannot read {why})"),
         }
     }
 }

@@ -16,6 +16,8 @@ pub mod hash;
 #[cfg(any(feature = "initiator", feature = "linux"))]
 pub mod lock_file;
 #[cfg(feature = "linux")]
+pub mod mounts;
+#[cfg(feature = "linux")]
 pub mod names;
 pub mod own;
 pub mod passwords;

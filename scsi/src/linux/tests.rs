@@ -155,6 +155,29 @@ impl Tree {
     }
 }
 
+#[test]
+fn a_mount_table_that_cannot_be_read_counts_as_a_use() {
+    let tree = Tree::new("unreadable");
+    tree.add_scsi_disk(TCM_LOOP_TARGET_DIR, "2:0:1:0", "sdb", "8:16", "naa.1");
+    assert_eq!(tree.usages("sdb"), [""; 0]);
+    let proc = tree.roots().proc;
+    // Reading a directory fails even for root.
+    for table in ["self/mountinfo", "1/mountinfo", "swaps"].map(|name| proc.join(name)) {
+        let _absent = fs::remove_file(&table);
+        fs::create_dir_all(&table).unwrap();
+        let expected = format!("/dev/sdb may be in use (cannot read {}", table.display());
+        let found = tree.usages("sdb");
+        assert!(
+            matches!(&found[..], [one] if one.starts_with(&expected)),
+            "{found:?}"
+        );
+        fs::remove_dir(&table).unwrap();
+        fs::write(&table, "").unwrap();
+    }
+    fs::remove_file(proc.join("self/mountinfo")).unwrap();
+    assert_eq!(tree.usages("sdb").len(), 1, "procfs is not mounted");
+}
+
 fn texts(usages: &[Usage]) -> Vec<String> {
     usages.iter().map(ToString::to_string).collect()
 }

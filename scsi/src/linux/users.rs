@@ -12,6 +12,7 @@
 //! * Holders are checked recursively.
 //! * A multipath map over the LUN's own paths counts as a path, not as a use.
 //! * The mapping of a partition counts as a partition, not as a use.
+//! * A mount table that cannot be read counts as a use.
 //!
 //! Use by other hosts is not visible.
 
@@ -20,9 +21,11 @@ use super::resolve::{self, ResolvedDevice, ScsiDisk};
 use super::sysfs::{self, Roots};
 use crate::compat::texts::LVM_HOLDER;
 use crate::disk::{Disk, Identity, Usage, UsageKind};
+use crate::internal::mounts::{Mount, Table, unescape};
 use crate::wire::vpd::DeviceIdentification;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 
 /// Maximum depth of stacked block devices. No real stack is deeper, and the limit keeps a cycle in
 /// sysfs from hanging the scan.
@@ -342,11 +345,13 @@ fn describe_holder(holder: &str, roots: &Roots) -> String {
 }
 
 /// The mount and swap tables.
+#[derive(Default)]
 struct MountAndSwapTables {
-    /// Each mount's `major:minor`, source, mount point and file system type.
-    mounts: Vec<[String; 4]>,
+    mounts: Vec<Mount>,
     /// The swap devices.
-    swaps: Vec<String>,
+    swaps: Vec<PathBuf>,
+    /// Why a table could not be read.
+    failure: Option<String>,
 }
 
 impl MountAndSwapTables {
@@ -362,23 +367,30 @@ impl MountAndSwapTables {
     fn read(roots: &Roots) -> Self {
         // Also read the mount table of PID 1 if permitted, because a container's own mount table
         // hides the host's mounts.
-        let mounts = ["1/mountinfo", "self/mountinfo"]
-            .iter()
-            .filter_map(|table| sysfs::read_table(&roots.proc.join(table)))
-            .flat_map(|table| {
-                table
-                    .lines()
-                    .filter_map(parse_mountinfo_line)
-                    .collect::<Vec<_>>()
-            })
-            .collect();
-        let swaps = sysfs::read_table(&roots.proc.join("swaps"))
-            .map(|table| {
-                let first = |line: &str| Some(unescape_octal(line.split_whitespace().next()?));
-                table.lines().skip(1).filter_map(first).collect()
-            })
-            .unwrap_or_default();
-        Self { mounts, swaps }
+        let [init, own] = ["1", "self"].map(|process| Table::read_below(&roots.proc, process));
+        let is_hidden = |error: &io::Error| {
+            [io::ErrorKind::NotFound, io::ErrorKind::PermissionDenied].contains(&error.kind())
+        };
+        let init = Some(init).filter(|read| !read.as_ref().is_err_and(is_hidden));
+        let mut tables = Self::default();
+        for read in init.into_iter().chain([own]) {
+            match read {
+                Ok(table) => tables.mounts.extend(table.iter().cloned()),
+                Err(error) => tables.failure = Some(error.to_string()),
+            }
+        }
+        let swaps = roots.proc.join("swaps");
+        match std::fs::read(&swaps) {
+            Ok(table) => {
+                let lines = table.split(|byte| *byte == b'\n').skip(1);
+                let names = lines.filter_map(|line| line.split(u8::is_ascii_whitespace).next());
+                tables.swaps = names.map(unescape).collect();
+            }
+            // The kernel cannot swap.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => tables.failure = Some(format!("{}: {error}", swaps.display())),
+        }
+        tables
     }
 
     fn uses_of(&self, name: &str, roots: &Roots) -> Vec<Usage> {
@@ -386,19 +398,22 @@ impl MountAndSwapTables {
         let node = roots.node(name);
         let number = sysfs::read_text(&dir.join("dev"));
         // A mapped device is mounted by its name in /dev/mapper.
-        let mapped = sysfs::read_text(&dir.join("dm/name"))
-            .map(|name| roots.dev.join("mapper").join(name).display().to_string());
-        let is_this_device = |source: &String| *source == node || Some(source) == mapped.as_ref();
+        let mapped =
+            sysfs::read_text(&dir.join("dm/name")).map(|name| roots.dev.join("mapper").join(name));
+        let is_this_device =
+            |source: &PathBuf| source == Path::new(&node) || Some(source) == mapped.as_ref();
         let mut uses = Vec::new();
-        for [mount_number, source, at, file_system] in &self.mounts {
+        for mount in &self.mounts {
+            let device = mount.file_system;
+            let mount_number = format!("{}:{}", libc::major(device), libc::minor(device));
             // A btrfs mount has a device number of its own, but the mount source still names the
             // device node.
-            if Some(mount_number) == number.as_ref() || is_this_device(source) {
+            if Some(mount_number) == number || is_this_device(&mount.source_path()) {
                 uses.push(UsageKind::Mounted {
-                    at: at.clone(),
-                    file_system: file_system.clone(),
+                    at: mount.at.to_string_lossy().into_owned(),
+                    file_system: mount.driver.clone(),
                 });
-                if at == "/" {
+                if mount.at == Path::new("/") {
                     uses.push(UsageKind::Root);
                 }
             }
@@ -406,70 +421,12 @@ impl MountAndSwapTables {
         if self.swaps.iter().any(is_this_device) {
             uses.push(UsageKind::Swap);
         }
+        uses.extend(self.failure.clone().map(|why| UsageKind::Unknown { why }));
         uses.into_iter()
             .map(|kind| Usage {
                 node: node.clone(),
                 kind,
             })
             .collect()
-    }
-}
-
-/// One line of mountinfo (proc(5)): `36 35 98:0 /mnt1 /mnt2 rw,noatime master:1 - ext3 /dev/root
-/// rw`.
-fn parse_mountinfo_line(line: &str) -> Option<[String; 4]> {
-    let (left, right) = line.split_once(" - ")?;
-    let mut left = left.split(' ');
-    let number = left.nth(2)?;
-    let at = left.nth(1)?;
-    let mut right = right.split(' ');
-    let file_system = right.next()?;
-    let source = right.next()?;
-    Some([
-        number.to_owned(),
-        unescape_octal(source),
-        unescape_octal(at),
-        file_system.to_owned(),
-    ])
-}
-
-/// Decodes the kernel's `\ooo` escapes for whitespace and backslashes in paths.
-fn unescape_octal(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some(at) = rest.find('\\') {
-        out.push_str(&rest[..at]);
-        let code = rest.get(at + 1..at + 4);
-        match code.and_then(|digits| u8::from_str_radix(digits, 8).ok()) {
-            Some(byte) => {
-                out.push(char::from(byte));
-                rest = &rest[at + 4..];
-            }
-            None => {
-                out.push('\\');
-                rest = &rest[at + 1..];
-            }
-        }
-    }
-    out.push_str(rest);
-    out
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_mount_with_a_blank_in_its_path_is_read() {
-        assert_eq!(
-            parse_mountinfo_line(
-                "36 35 8:17 / /mnt/a\\040b rw,noatime shared:1 - ext4 /dev/sdb1 rw"
-            ),
-            Some(["8:17", "/dev/sdb1", "/mnt/a b", "ext4"].map(str::to_owned))
-        );
-        for bad in ["", "36 35 8:17", "36 35 8:17 / /mnt rw - ext4", "a - b"] {
-            assert_eq!(parse_mountinfo_line(bad), None, "{bad}");
-        }
-        assert_eq!(unescape_octal("a\\9\\"), "a\\9\\");
     }
 }

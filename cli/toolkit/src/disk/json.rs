@@ -265,6 +265,7 @@ impl From<&Usage> for Use {
                 UsageKind::Root => UseKind::Root,
                 UsageKind::Swap => UseKind::Swap,
                 UsageKind::HeldBy { .. } => UseKind::Held,
+                UsageKind::Unknown { .. } => UseKind::Unknown,
             },
             text: usage.to_string(),
         }
@@ -278,4 +279,5 @@ enum UseKind {
     Root,
     Swap,
     Held,
+    Unknown,
 }

@@ -10,6 +10,7 @@ use scsi::internal::files::create_dirs;
 use std::fs::{File, OpenOptions, create_dir, read_dir, read_to_string, remove_dir};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 /// A control group below the mount point of cgroup2.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -19,10 +20,18 @@ pub struct Cgroup {
 
 impl Cgroup {
     /// Returns this host's cgroup2 root, if one is mounted.
-    #[must_use]
-    pub fn root() -> Option<Self> {
-        let directory = mount_point(&Table::own().ok()?)?;
-        Some(Self { directory })
+    ///
+    /// # Errors
+    /// Fails if the mount table cannot be read. A process that has found the root once never fails,
+    /// so a freeze needs no descriptor for it.
+    pub fn root() -> io::Result<Option<Self>> {
+        static FOUND: OnceLock<PathBuf> = OnceLock::new();
+        if FOUND.get().is_none()
+            && let Some(directory) = mount_point(&Table::own()?)
+        {
+            FOUND.get_or_init(|| directory);
+        }
+        Ok(FOUND.get().cloned().map(Self::at))
     }
 
     /// Creates a handle to the cgroup in `directory`.

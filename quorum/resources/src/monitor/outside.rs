@@ -74,7 +74,7 @@ pub fn try_find(socket: &Path, names: &BTreeSet<String>) -> io::Result<Vec<Start
     }
     let keepers = listener_pid(socket)?.map(|monitor| find_keepers(monitor, &directory));
     let keepers = keepers.unwrap_or_default();
-    let cgroups = places::cgroup_parent_candidates(socket);
+    let cgroups = places::cgroup_parent_candidates(socket)?;
     let found = notes.into_iter().map(|(name, note)| {
         let keeper = keepers.get(&name).copied();
         let mut possible = cgroups.iter().map(|above| above.join(&name));
@@ -92,9 +92,11 @@ pub fn try_find(socket: &Path, names: &BTreeSet<String>) -> io::Result<Vec<Start
 /// Moves this process into the cgroup of a running resource, under whichever monitor runs it. Does
 /// nothing if the monitors have no cgroups.
 pub(crate) fn enter_cgroup_of(common_socket: &Path, name: &str) -> io::Result<()> {
-    let sockets = super::siblings(common_socket).into_iter();
-    let parents = sockets.flat_map(|socket| places::cgroup_parent_candidates(&socket));
-    let parents: Vec<PathBuf> = parents.filter(|parent| parent.is_dir()).collect();
+    let mut parents = Vec::new();
+    for socket in super::siblings(common_socket) {
+        parents.extend(places::cgroup_parent_candidates(&socket)?);
+    }
+    parents.retain(|parent| parent.is_dir());
     let mut cgroups = parents.iter().map(|parent| Cgroup::at(parent.join(name)));
     match cgroups.find(|cgroup| !cgroup.processes().is_empty()) {
         Some(cgroup) => cgroup.enter(),

@@ -90,7 +90,7 @@ impl MonitorLocations {
         }
         // A command that runs as another user must be able to reach its own socket.
         fs::set_permissions(&notify_directory, Permissions::from_mode(0o711))?;
-        let possible = possible_cgroups(socket);
+        let possible = possible_cgroups(socket)?;
         let settled = possible
             .iter()
             .filter(|_| with_cgroup)
@@ -207,11 +207,11 @@ pub(super) fn groups_directory(socket: &Path) -> PathBuf {
 }
 
 /// Returns the possible parent directories of the groups' cgroups, in order of preference.
-pub(super) fn cgroup_parent_candidates(socket: &Path) -> Vec<PathBuf> {
-    let possible = possible_cgroups(socket).into_iter();
-    possible
+pub(super) fn cgroup_parent_candidates(socket: &Path) -> io::Result<Vec<PathBuf>> {
+    let possible = possible_cgroups(socket)?.into_iter();
+    Ok(possible
         .map(|ours| ours.directory().join(GROUPS_CGROUP_NAME))
-        .collect()
+        .collect())
 }
 
 /// Returns the name and contents of each group file in `directory`.
@@ -265,17 +265,17 @@ fn open_locked(path: &Path) -> Result<File, TryLockError> {
     Ok(file)
 }
 
-/// Returns whether this machine has the systemd unit for its groups.
+/// Returns whether this machine is known to have the systemd unit for its groups.
 #[must_use]
 pub fn has_groups_systemd_unit() -> bool {
-    let root = Cgroup::root();
+    let root = Cgroup::root().ok().flatten();
     root.is_some_and(|root| root.directory().join(GROUPS_SERVICE_CGROUP).is_dir())
 }
 
 /// Returns the cgroups that a monitor at `socket` may use, in order of preference.
-fn possible_cgroups(socket: &Path) -> Vec<Cgroup> {
+fn possible_cgroups(socket: &Path) -> io::Result<Vec<Cgroup>> {
     let name: String = socket.to_string_lossy().replace('/', "-");
-    let root = Cgroup::root();
+    let root = Cgroup::root()?;
     let root = root.iter().map(Cgroup::directory);
     let below = |above: PathBuf| Cgroup::at(above.join(name.trim_matches('-')));
     let is_of_host = socket.parent() == Some(Path::new(SOCKET_DIR));
@@ -284,7 +284,7 @@ fn possible_cgroups(socket: &Path) -> Vec<Cgroup> {
         let home = Some(home).filter(|home| is_of_host && home.is_dir());
         home.into_iter().chain([root.join("qctl")])
     });
-    all.map(below).collect()
+    Ok(all.map(below).collect())
 }
 
 /// Moves this process out of its parent's cgroup, so that it is not killed with the parent. Returns

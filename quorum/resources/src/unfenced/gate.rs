@@ -162,7 +162,9 @@ fn root_cgroup(run_dir: &Path) -> Option<Cgroup> {
         return None;
     }
     // The root of a cgroup namespace has this file, but the real root does not.
-    Cgroup::root().filter(|root| !root.directory().join("cgroup.type").exists())
+    Cgroup::root()
+        .ok()?
+        .filter(|root| !root.directory().join("cgroup.type").exists())
 }
 
 fn pin_directory(group: &str) -> PathBuf {

@@ -9,7 +9,7 @@ use quorum_core::Instant;
 use quorum_core::fencing::FLUSH_TIME;
 use quorum_core::ids::Position;
 use quorum_host::btrfs;
-use quorum_host::mounts::Table;
+use quorum_host::mounts::{Table, open_root};
 use quorum_host::shutdown::shut_down;
 use quorum_host::stack::Block;
 use std::io;
@@ -76,7 +76,7 @@ fn try_shut_down(volume: &Volume, table: &Table) -> bool {
     let Some(mount) = volume.visible_mount(table) else {
         return false;
     };
-    match mount.open_root() {
+    match open_root(mount) {
         Ok(root) => shut_down(&root).is_ok(),
         // XFS refuses to open anything after a shutdown.
         Err(why) => why.raw_os_error() == Some(libc::EIO),

@@ -69,7 +69,7 @@ pub fn serve(options: &Options) -> io::Result<()> {
     let term = catch_sigterm()?;
     term.set_nonblocking(true)?;
     SigSet::from(Signal::SIGTERM).thread_unblock()?;
-    if let Some(root) = Cgroup::root().filter(|_| !options.is_unit && host_files().is_none()) {
+    if let Some(root) = Cgroup::root()?.filter(|_| !options.is_unit && host_files().is_none()) {
         // Leave the service's cgroup, so that a stop of the service does not kill the keeper.
         let _unprivileged = root.child("qctl-watchdog").and_then(|own| own.enter());
     }

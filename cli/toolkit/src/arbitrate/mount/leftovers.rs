@@ -22,7 +22,7 @@ use quorum_arbiter::arbiter::{LockError, now};
 use quorum_arbiter::internal::setup::{OPEN_TIMEOUT, within};
 use quorum_arbiter::keeper::Family;
 use quorum_host::in_use::pids;
-use quorum_host::mounts::{Table, other_namespaces};
+use quorum_host::mounts::{Table, open_root, other_namespaces};
 use scsi::internal::lock_file::{self, Sharing};
 use std::fs::{self, File};
 use std::io;
@@ -105,7 +105,7 @@ impl Leftovers {
                     // If the queue stays, the caller reports the timeout.
                     let _best_effort = queueing::disable(&site);
                     // The guards report a file system that outlives its mount.
-                    shut_down_and_detach(mount.open_root(), &record.at)?;
+                    shut_down_and_detach(open_root(mount), &record.at)?;
                     let _the_session_tries_again = queueing::restore(&site);
                 }
                 fs::remove_file(path)

@@ -32,7 +32,7 @@ use nix::sys::statvfs::{FsFlags, fstatvfs};
 use quorum_host::driver::{Driver, first_supported_type};
 use quorum_host::mount_calls::UnattachedMount;
 use quorum_host::mounting::{MountError, Mounting};
-use quorum_host::mounts::{self, Table};
+use quorum_host::mounts::{self, Table, open_root};
 use quorum_host::pinned::{Pinned, unmount_at};
 use quorum_host::{content, in_use, shutdown};
 use record::{Position, RecordFile};
@@ -313,7 +313,7 @@ impl Mount {
     }
 
     fn open_root(&self) -> io::Result<File> {
-        self.listed()?.open_root()
+        open_root(&self.listed()?)
     }
 
     fn ensure_unused(&self, attempts: u32) -> io::Result<()> {

@@ -73,7 +73,12 @@ impl Session<'_> {
     /// Returns a cgroup for the command, if this host allows one. It serves to freeze the command,
     /// and lets the next start end what is left of it.
     fn command_cgroup(&mut self) -> Option<Cgroup> {
-        let cgroup = own_cgroup().and_then(|own| enterable_child(&own, &CGROUP_NAME));
+        let root = Cgroup::root().unwrap_or_else(|why| {
+            self.print_remark(&format!("the command gets no cgroup: cannot read {why}"));
+            None
+        });
+        let own = root.as_ref().and_then(own_cgroup);
+        let cgroup = own.and_then(|own| enterable_child(&own, &CGROUP_NAME));
         if cgroup.is_none() && self.args.freeze_for.is_some() {
             self.print_remark(
                 "cannot create a cgroup, so the command will be frozen with SIGSTOP, which any \
@@ -174,10 +179,10 @@ impl Session<'_> {
 }
 
 /// Returns this process's cgroup. Below it, the command stays within its unit's limits.
-fn own_cgroup() -> Option<Cgroup> {
+fn own_cgroup(root: &Cgroup) -> Option<Cgroup> {
     let listed = read_to_string("/proc/self/cgroup").ok()?;
     let path = listed.lines().find_map(|line| line.strip_prefix("0::/"))?;
-    let own = Cgroup::at(Cgroup::root()?.directory().join(path));
+    let own = Cgroup::at(root.directory().join(path));
     // In a container, the mount may show another part of the hierarchy.
     own.own_processes().contains(&Pid::this()).then_some(own)
 }

@@ -2,7 +2,7 @@
 //! group has moved, the disks refuse them.
 
 use crate::kinds::{Outcome, Trouble};
-use quorum_host::mounts::Table;
+use quorum_host::mounts::{Table, open_root};
 use quorum_host::stack::Block;
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ pub(in crate::kinds) fn wait_until_unmounted(
         };
         let (source, at) = (&first.source, first.at.display());
         report(&format!("{source} is still mounted on {at}; unmount it"));
-        for root in mounts.iter().filter_map(|mount| mount.open_root().ok()) {
+        for root in mounts.iter().filter_map(|mount| open_root(mount).ok()) {
             // An unmount could not write them either.
             let _lost = rustix::fs::syncfs(root);
         }

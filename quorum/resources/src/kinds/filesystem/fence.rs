@@ -167,7 +167,7 @@ impl Fence {
     /// Resets a disk without PREEMPT AND ABORT, in case an earlier attempt removed a key and then
     /// failed. No key is ever removed from a disk that refuses resets.
     fn repeat_reset(&self, opened: &mut OpenDisk, report: &mut dyn FnMut(&str)) -> Outcome {
-        if is_mounted(opened) {
+        if is_mounted(opened)? {
             return Ok(());
         }
         match reset_unit(&mut opened.disk.paths, self.timeout) {
@@ -198,7 +198,7 @@ impl Fence {
     /// this node.
     pub(super) fn release(&self) -> Outcome {
         let mut opened = self.open()?;
-        if is_mounted(&opened) {
+        if is_mounted(&opened)? {
             return Ok(());
         }
         let key = self.assignment.key();
@@ -440,7 +440,13 @@ impl Fence {
     }
 }
 
-fn is_mounted(opened: &OpenDisk) -> bool {
+fn is_mounted(opened: &OpenDisk) -> Result<bool, Trouble> {
     let mut usages = opened.disk.usages.iter();
-    usages.any(|usage| matches!(usage.kind, UsageKind::Mounted { .. }))
+    if let Some(unknown) = usages
+        .clone()
+        .find(|usage| matches!(usage.kind, UsageKind::Unknown { .. }))
+    {
+        return Err(Trouble(unknown.to_string()));
+    }
+    Ok(usages.any(|usage| matches!(usage.kind, UsageKind::Mounted { .. })))
 }

@@ -3,7 +3,7 @@
 use super::super::note::{self, Stage};
 use super::NOTES_DIRECTORY;
 use super::mount::resolve_mount_point;
-use quorum_host::mounts::{Mount, Table};
+use quorum_host::mounts::{Mount, Table, open_root};
 use quorum_host::shutdown::shut_down;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -39,7 +39,7 @@ impl GroupMount {
 
     /// Discards the cached writes, and fails all further ones. Blocks while multipath queues.
     pub fn shut_down(&self) {
-        if let Ok(root) = self.mount.open_root() {
+        if let Ok(root) = open_root(&self.mount) {
             // Otherwise the unmount sends the writes, and the disk refuses them.
             let _best_effort = shut_down(&root);
         }

@@ -120,7 +120,7 @@ impl Primary {
 fn own_cgroup() -> Option<Cgroup> {
     let text = files::read(Path::new("/proc/self/cgroup"))?;
     let path = text.lines().find_map(|line| line.strip_prefix("0::"))?;
-    let root = Cgroup::root()?;
+    let root = Cgroup::root().ok()??;
     // In a container, the root of the cgroup mount can be any directory along this process's cgroup
     // path.
     let tails = path.match_indices('/').map(|(at, _)| &path[at + 1..]);

@@ -61,7 +61,6 @@ use adopt::{drop_in_error, try_adopt};
 use drop_in::DropIn;
 use part::{Part, freeze_parts, scope_inode};
 use quorum_arbiter::host::now;
-use quorum_arbiter::keeper::Cgroup;
 use std::thread::sleep;
 use std::time::Duration;
 use systemd::{Systemd, SystemdError};
@@ -424,7 +423,7 @@ impl Service {
 
 impl Kind for Service {
     fn fits(&mut self) -> Outcome {
-        if Cgroup::root().is_none() {
+        if name::cgroup_root()?.is_none() {
             return Err(Trouble(format!(
                 "this machine has no cgroup2, which is required to stop {} in time when the node's lease expires",
                 self.name
@@ -440,6 +439,7 @@ impl Kind for Service {
     }
 
     fn start(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
+        name::cgroup_root()?;
         self.prepare_start(report)?;
         self.start_parts(report)?;
         self.parts
@@ -472,6 +472,7 @@ impl Kind for Service {
     }
 
     fn stop(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
+        name::cgroup_root()?;
         self.stop_parts(report)?;
         self.note.remove();
         Ok(())
@@ -485,6 +486,7 @@ impl Kind for Service {
         // Forbid new starts, and wait briefly for a start in progress to become visible.
         let may_have_begun = self.drop_in().is_allowed();
         self.drop_in().forbid_start();
+        name::cgroup_root()?;
         self.reload_parts();
         if may_have_begun && self.parts.iter().any(Part::may_be_starting) {
             sleep(CGROUP_CREATION_DELAY);
@@ -500,6 +502,7 @@ impl Kind for Service {
     }
 
     fn restore(&mut self) -> Outcome {
+        name::cgroup_root()?;
         let allowed = self.drop_in().allow_start();
         allowed.map_err(|error| drop_in_error(&self.name, &error))?;
         self.reload_parts();
@@ -509,6 +512,7 @@ impl Kind for Service {
 
     fn clear(&mut self) -> Outcome {
         if !self.note.has_only_inspected() {
+            name::cgroup_root()?;
             self.clear_parts()?;
         }
         self.note.remove();

@@ -97,10 +97,17 @@ pub(super) fn is_scope(unit: &str) -> bool {
     unit.ends_with(".scope")
 }
 
+/// Returns the root of the cgroups, if the host has one.
+pub(super) fn cgroup_root() -> Result<Option<Cgroup>, Trouble> {
+    Cgroup::root().map_err(|why| Trouble(format!("cannot read {why}")))
+}
+
 /// Finds a service's cgroup. Searches only slices, because the cgroups of other units may contain
 /// user services with the same name.
+///
+/// `None` means that there is none only after [`cgroup_root`] has succeeded.
 pub(super) fn cgroup(service: &str) -> Option<Cgroup> {
-    let root = Cgroup::root()?;
+    let root = Cgroup::root().ok()??;
     search_slices(root.directory(), service, DEPTH_MAX).map(Cgroup::at)
 }
 
@@ -114,7 +121,7 @@ pub(crate) fn service_processes(place: &crate::kinds::Place) -> Vec<nix::unistd:
 /// Returns the path at which to create a service's cgroup. systemd removes the cgroup of a service
 /// without processes.
 pub(super) fn cgroup_path(slice: &str, service: &str) -> Option<PathBuf> {
-    Some(slice_path(Cgroup::root()?.directory(), slice).join(service))
+    Some(slice_path(Cgroup::root().ok()??.directory(), slice).join(service))
 }
 
 /// `a-b.slice` is within `a.slice`, and `-.slice` is the root.

@@ -193,6 +193,7 @@ impl Qemu {
         let Some(pid) = self.own_pid() else {
             return Ok(());
         };
+        Cgroup::root().map_err(|why| Trouble(format!("cannot thaw the guest: {why}")))?;
         let _gone = kill(pid, Signal::SIGCONT);
         let thawed = scope(pid)
             .filter(Cgroup::is_freeze_requested)
@@ -306,7 +307,8 @@ fn all_threads_in_states(pid: Pid, states: &str) -> bool {
 fn scope(pid: Pid) -> Option<Cgroup> {
     let places = read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
     Some(Cgroup::at(
-        Cgroup::root()?
+        Cgroup::root()
+            .ok()??
             .directory()
             .join(parse_guest_cgroup(&places)?),
     ))
