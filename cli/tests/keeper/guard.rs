@@ -1,5 +1,6 @@
 //! The guard acts when a monitor and its keepers are stopped or killed together.
 
+use super::shutdown::run_on_host;
 use super::sick_host::is_frozen;
 use super::world::{
     Service, World, deadline_in_ms, distant_deadline, freezer_options, parent, state, until,
@@ -116,6 +117,17 @@ fn group_dies_when_all_qctl_processes_are_killed() {
 }
 
 #[test]
+fn address_and_unit_are_silenced_when_all_qctl_processes_are_stopped_or_killed() {
+    let Some((folder, stderr)) = run_on_host("loses-qctl.sh") else {
+        return;
+    };
+    let seen = read_to_string(folder.file("shared/seen")).unwrap_or_default();
+    let steps = "stopped: silent\ncontinued: the same process serves\n\
+                 killed: silent\nstarted: another process serves\n";
+    assert_eq!(seen, steps, "{stderr}");
+}
+
+#[test]
 fn dead_guard_is_replaced_and_ends_nothing() {
     for options in freezer_options() {
         let world = World::new(options);
@@ -162,6 +174,7 @@ fn late_guard_spares_the_group_of_the_next_monitor() {
     // The kernel would resume a stopped process whose parent dies, so the guard only falls behind
     // in a cgroup.
     let Some(pen) = quorum::keeper::Cgroup::root()
+        .unwrap()
         .and_then(|root| root.child(&format!("qctl-test-{guard}")).ok())
     else {
         return test_support::skip("it needs root and cgroup2");
