@@ -1,6 +1,8 @@
 //! Checks that the shipped systemd units support their intended uses.
 
+use crate::folder::Folder;
 use std::path::Path;
+use std::process::Command;
 
 fn unit(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -70,4 +72,39 @@ fn units_stop_before_iscsi_and_multipath() {
             assert!(after.contains(&disks), "{name}: {disks}");
         }
     }
+}
+
+#[test]
+fn arbitrate_unit_shares_the_locks_but_takes_no_runtime_file() {
+    let has_host = nix::unistd::geteuid().is_root()
+        && Path::new("/lib/systemd/systemd").exists()
+        && quorum_arbiter::keeper::Cgroup::root().unwrap().is_some();
+    if !has_host {
+        return test_support::skip("it needs root, cgroup2 and systemd");
+    }
+    let _namespace = test_support::lock_for_mount_namespace();
+    let sources = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let folder = Folder::new();
+    let [script, unit] = [
+        "tests/arbitrate/shares-locks.sh",
+        "dist/qctl-arbitrate@.service",
+    ]
+    .map(|file| {
+        let copy = folder.file(file.rsplit('/').next().unwrap());
+        std::fs::copy(sources.join(file), &copy).unwrap();
+        copy
+    });
+    let ended = Command::new(sources.join("../quorum/tests/kinds_unit/host.sh"))
+        .args([script.parent().unwrap(), &script, &unit])
+        .output()
+        .unwrap();
+    let beside_root = "/run/qctl directory root\n/run/qctl/nexus+other regular file root\n\
+                       /run/qctl/secret regular file root\nroot\nunit\nunit\n";
+    assert_eq!(
+        String::from_utf8_lossy(&ended.stdout),
+        format!("{beside_root}{beside_root}unit\n"),
+        "{}",
+        String::from_utf8_lossy(&ended.stderr)
+    );
+    assert!(ended.status.success());
 }

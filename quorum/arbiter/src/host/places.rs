@@ -10,8 +10,8 @@
 //!
 //! Invariant: all processes on a host that can reach a real disk use the same runtime directory,
 //! regardless of their environment. With two lock directories, a second arbiter would have to
-//! disturb the first one to find out that it is alive. A systemd unit's `RuntimeDirectory=qctl` is
-//! this same directory. They share their state directory too, except for `qctl-arbitrate@.service`.
+//! disturb the first one to find out that it is alive. They share their state directory too,
+//! except for `qctl-arbitrate@.service`.
 
 use scsi::internal::places::{self, Environment, User, dir_from_variable};
 use std::path::PathBuf;

@@ -37,7 +37,7 @@ pub(in crate::arbitrate) fn failure_from_start_error(error: &StartError) -> Fail
         StartError::Lock(LockError::File { .. }) => Failure::new(
             Exit::CannotOpen,
             error.to_string(),
-            "make the lock directory writable: run as root, or set RuntimeDirectory=qctl in the systemd unit",
+            "make the lock directory writable: run as root, or share /run/qctl as qctl-arbitrate@.service does",
         ),
         StartError::Watchdog(_) => Failure::new(
             Exit::Usage,
