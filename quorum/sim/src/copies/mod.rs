@@ -21,5 +21,5 @@ mod random;
 pub mod script;
 mod world;
 
-pub use random::{Tally, run};
+pub use random::{Tally, run, run_without_proof};
 pub use world::Shape;

@@ -32,7 +32,22 @@ pub struct Tally {
 /// # Errors
 /// Returns the violated property.
 pub fn run(seed: u64, shape: Shape) -> Result<Tally, String> {
-    let (mut rng, mut world) = (Rng(seed), World::new(shape));
+    run_in(World::new(shape), seed, shape)
+}
+
+/// Like [`run`], but every stale copy follows the primary without any proof, to show that the
+/// checks detect an overwritten write.
+///
+/// # Errors
+/// Returns the violated property.
+pub fn run_without_proof(seed: u64, shape: Shape) -> Result<Tally, String> {
+    let mut world = World::new(shape);
+    world.requires_proof = false;
+    run_in(world, seed, shape)
+}
+
+fn run_in(mut world: World, seed: u64, shape: Shape) -> Result<Tally, String> {
+    let mut rng = Rng(seed);
     let (fault_per_mille, mut faults) = (5 + rng.below(60), 0);
     // Most simulations lose no disks, so that they never need an operator.
     let loses_disks = rng.chance(300);

@@ -76,6 +76,8 @@ pub(super) struct World {
     applied_loss: Option<Position>,
     /// An earlier state of the log, to which it can be rolled back.
     pub(super) saved_log: Option<Database>,
+    /// Whether a copy is overwritten only with proof or consent.
+    pub(super) requires_proof: bool,
     pub(super) promotions: u64,
     pub(super) violations: Vec<String>,
 }
@@ -108,6 +110,7 @@ impl World {
             answers: Vec::new(),
             applied_loss: None,
             saved_log: None,
+            requires_proof: true,
             promotions: 0,
             violations: Vec::new(),
         };
@@ -247,6 +250,7 @@ impl World {
 
     /// Inspects a node's copies, and updates their provenance.
     fn inspect(&mut self, name: &str, duty: &ReplicationContext) -> Vec<Inspection> {
+        let requires_proof = self.requires_proof;
         let inspect = |resource: &mut Resource| {
             let mut inspection = Inspection::new("", resource.inspect(name));
             let copy = resource.copy(name);
@@ -257,7 +261,7 @@ impl World {
                 false => Content::Unused,
             };
             let others = BTreeMap::new();
-            let is_given_up = pending_refill(duty, copy.refilled).is_some();
+            let is_given_up = pending_refill(duty, copy.refilled).is_some() || !requires_proof;
             let circumstances = Circumstances {
                 comparison: (!is_given_up).then_some(Comparison { own, others }),
                 provenance: copy.provenance,

@@ -1,7 +1,7 @@
 //! Seeded random tests of replicated groups. Set `SEEDS=100000` for a longer search.
 
 use quorum_sim::cluster::DatabaseTally;
-use quorum_sim::copies::{Shape, run};
+use quorum_sim::copies::{Shape, run, run_without_proof};
 
 fn shape(seed: u64, writes_wait: bool) -> Shape {
     Shape {
@@ -31,6 +31,17 @@ fn no_world_loses_a_write_or_promotes_an_old_copy() {
 fn writes_that_do_not_wait_for_a_lost_copy_are_noticed() {
     let broken = (0..50).find_map(|seed| run(seed, shape(seed, false)).err());
     assert!(broken.is_some_and(|why| why.contains("old copy")));
+}
+
+#[test]
+fn a_last_copy_that_is_overwritten_without_consent_is_noticed() {
+    let broken = |seed| Some((seed, run_without_proof(seed, shape(seed, true)).err()?));
+    let (seed, why) = (0..200).find_map(broken).expect("a world loses a write");
+    assert!(
+        why.ends_with("overwrites the last copy of an acknowledged write"),
+        "{why}"
+    );
+    assert_eq!(run(seed, shape(seed, true)).err(), None);
 }
 
 #[test]
