@@ -115,6 +115,27 @@ pub fn processes(device: &Path) -> io::Result<Vec<Pid>> {
         .collect())
 }
 
+/// Returns the processes that have the block device itself open, except this process and PID 1.
+pub fn processes_with_device_open(device: &Path) -> Vec<Pid> {
+    let number_of = |path: &Path| {
+        let file = fs::metadata(path).ok()?;
+        file.file_type().is_block_device().then(|| file.rdev())
+    };
+    let Some(number) = number_of(device) else {
+        return Vec::new();
+    };
+    let has_it = |pid: &u32| {
+        let directory = format!("/proc/{pid}/fd");
+        let mut files = fs::read_dir(directory).into_iter().flatten().flatten();
+        files.any(|file| number_of(&file.path()) == Some(number))
+    };
+    let is_other = |pid: &u32| ![1, std::process::id()].contains(pid);
+    let found = pids().into_iter().filter(is_other).filter(has_it);
+    found
+        .filter_map(|pid| Some(Pid::from_raw(i32::try_from(pid).ok()?)))
+        .collect()
+}
+
 /// Returns the device number of the files under a mount point. On btrfs, this differs from the
 /// block device's number. Returns `None` if nothing is mounted there, because the number would
 /// belong to the parent file system.

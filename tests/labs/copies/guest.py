@@ -42,6 +42,13 @@ rm -f /run/pause; mkfifo /run/pause; exec 4<>/run/pause
   while echo "INSERT INTO t (b) VALUES (randomblob(200)); SELECT 'done', last_insert_rowid();"; do read -r -t 0.05 <&4; done
 } | sqlite3 -bail /srv/db/numbers >/dev/acknowledged
 """
+# Commits without a pause, so that one commit is always under way.
+FOREIGN = """#!/bin/sh
+{
+  echo "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; CREATE TABLE t (n INTEGER PRIMARY KEY);"
+  yes "INSERT INTO t DEFAULT VALUES; SELECT last_insert_rowid();"
+} | sqlite3 -bail /srv/db/foreign >/run/foreign
+"""
 
 
 def download():
@@ -97,6 +104,7 @@ def build(packages, program):
     os.symlink("/run/lock", f"{root}/var/lock")
     script(f"{root}/init", INIT)
     script(f"{root}/bin/load", LOAD)
+    script(f"{root}/bin/foreign", FOREIGN)
     script(f"{root}/etc/passwd", "root:x:0:0::/:/bin/sh\n")
 
 

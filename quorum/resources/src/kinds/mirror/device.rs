@@ -11,6 +11,8 @@ use super::settings::{Settings, needs_no_quoting};
 use super::state::{self, LocalDiskState, State};
 use crate::kinds::standby::{files, tool};
 use crate::kinds::{Outcome, Trouble};
+use nix::sys::signal::{Signal, kill};
+use quorum_host::in_use;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -280,7 +282,6 @@ resource {name} {{
     }
 
     /// Fails all further I/O on a disconnected primary, so that the processes that use it can exit.
-    /// DRBD reports success for a suspended write that has already reached the local disk.
     pub(super) fn fail_io(&self) -> Outcome {
         if self.state()?.disk != LocalDiskState::Detached {
             self.run_drbdsetup_on_minor("detach", &["--force"])?;
@@ -296,7 +297,20 @@ resource {name} {{
             std::thread::sleep(Duration::from_millis(20));
         }
         if self.state()?.is_suspended {
+            self.kill_users()?;
             self.run_drbdsetup_on_minor("resume-io", &[])?;
+        }
+        Ok(())
+    }
+
+    /// Kills the processes that use the device, also those outside the group. DRBD cannot fail a
+    /// suspended write that has reached the local disk, but a killed process never sees its success.
+    fn kill_users(&self) -> Outcome {
+        let node = PathBuf::from(format!("/dev/drbd{}", self.settings.minor));
+        let mut users = in_use::processes(&node).map_err(files::error_with_path(&node))?;
+        users.extend(in_use::processes_with_device_open(&node));
+        for process in users {
+            let _has_exited = kill(process, Signal::SIGKILL);
         }
         Ok(())
     }

@@ -13,6 +13,7 @@
 //! Invariants:
 //! * a primary that loses its peer suspends its writes until the file `alone` exists, and the
 //!   service makes that file only after an entry without the peer;
+//! * no process learns the result of a suspended write after the group has left the node;
 //! * two current copies stay connected over a move or a restart, and the entry of that start keeps
 //!   both;
 //! * `primary --force` is used only for a copy that an operator has chosen;
