@@ -16,6 +16,7 @@
 //! | `expired NODE` | tells the owner that the node's lease has expired, and is not renewed |
 //! | `leave NODE` | marks a node as shutting down |
 //! | `lose-disk NODE` | makes `extra` a file system, to whose disk the node has no path |
+//! | `loses NODE WHAT` | reports that the group's start on the node has lost some data |
 //! | `quorum yes\|no` | without a quorum, no lease is renewed and no report is passed on |
 //! | `clock NODE DAYS` | steps a wall clock |
 //! | `history NODE` | prints the history |
@@ -458,6 +459,7 @@ impl Runner for World {
                     .with(&[set(&format!("nodes/{first}/leaving"), true)]);
             }
             "lose-disk" => lose_disk(&mut self.database, first),
+            "loses" => drop(self.on(node, |tracker, _| tracker.on_data_loss("web", second))),
             "quorum" => self.has_quorum = first == "yes",
             "kill" => self.machines[node].tracker = None,
             "restart" => self.start(node, Downtime::Restart),

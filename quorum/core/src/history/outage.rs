@@ -137,6 +137,13 @@ impl Outage {
         }
     }
 
+    /// Makes the start of a stopped group worth recording.
+    pub(super) fn count_start_as_move(&mut self) {
+        if self.kind == Kind::Start {
+            (self.kind, self.cause) = (Kind::Move, "started on another node".to_owned());
+        }
+    }
+
     /// Marks the outage's length as an upper bound, because the group may have been up for part of
     /// it.
     pub(super) fn mark_upper_bound(&mut self) {
@@ -231,6 +238,6 @@ impl Outage {
     }
 }
 
-fn shorten(text: &str) -> String {
+pub(super) fn shorten(text: &str) -> String {
     one_line(&text[..text.floor_char_boundary(CAUSE_BYTES_MAX)])
 }

@@ -3,7 +3,7 @@
 use super::hearing::{Attention, Hearing};
 use super::needs::{local_dependents, unavailable};
 use super::onset::{Onset, Serving, assignment_of, correct_inferred_cause};
-use super::outage::Outage;
+use super::outage::{Outage, shorten};
 use super::scene::{Peer, Scene, Sight, has_recovered};
 use super::{Entry, Kind, Millis, Precision, ROOT, Update, elapsed, millis};
 use crate::ids::{Incarnation, NodeNumber, Position};
@@ -101,6 +101,8 @@ pub struct Tracker {
     position: Position,
     groups: SharedMap<String, Group>,
     reports: BTreeMap<NodeNumber, SharedMap<String, GroupReport>>,
+    /// What each group that is starting on this node has lost, as a noun phrase.
+    lost_data: BTreeMap<String, String>,
     updates: Vec<(String, Update)>,
     freezes: Vec<(String, bool)>,
     pub(super) should_save: bool,
@@ -130,6 +132,7 @@ impl Tracker {
             position: Position::START,
             groups: SharedMap::default(),
             reports: BTreeMap::new(),
+            lost_data: BTreeMap::new(),
             updates: Vec::new(),
             freezes: Vec::new(),
             should_save: false,
@@ -210,6 +213,13 @@ impl Tracker {
         (self.should_save, self.should_share) = (true, true);
     }
 
+    /// Notes for the group's present outage that its start on this node has lost some data.
+    pub fn on_data_loss(&mut self, group: &str, lost: &str) {
+        if self.tracks.down.contains(group) {
+            self.lost_data.insert(group.to_owned(), shorten(lost));
+        }
+    }
+
     /// Adds the machines that this node cannot reach to the causes of its freezes.
     pub fn on_unreachable(&mut self, machines: &[String]) {
         for group in &self.tracks.down {
@@ -248,6 +258,7 @@ impl Tracker {
         while let Some(name) = names.pop_first() {
             let before = self.tracks.remove(&name);
             let Some(group) = groups.get(&name) else {
+                self.lost_data.remove(&name);
                 continue;
             };
             let summary = |track: &Track| match track {
@@ -264,6 +275,9 @@ impl Tracker {
             if after.as_ref().map(summary) != was {
                 self.should_save = true;
                 names.extend(local_dependents(scene.database.views(), &name));
+            }
+            if !matches!(after, Some(Track::Down(_))) {
+                self.lost_data.remove(&name);
             }
             if let Some(track) = after {
                 self.tracks.insert(name, track);
@@ -534,15 +548,21 @@ impl Tracker {
     }
 
     /// Ends the outage of a group that is up again.
-    fn finish(&mut self, scene: &Scene<'_>, group: &Group, outage: Outage) {
-        if !outage.is_confirmed {
+    fn finish(&mut self, scene: &Scene<'_>, group: &Group, mut outage: Outage) {
+        let lost = self.lost_data.remove(&group.name);
+        let lost = lost.filter(|_| scene.is_local(group));
+        if !outage.is_confirmed && lost.is_none() {
             return;
         }
         if scene.is_local(group) {
             let stays = outage.assignment == assignment_of(group) || outage.kind == Kind::Restart;
             let node = group.node().filter(|_| !stays);
-            let outcome = node.map(|node| format!("; now on {node}"));
-            self.record(scene, group, outage, &outcome.unwrap_or_default());
+            let mut outcome = String::from_iter(node.map(|node| format!("; now on {node}")));
+            if let Some(lost) = lost {
+                outage.count_start_as_move();
+                outcome = format!("{outcome}; lost {lost}");
+            }
+            self.record(scene, group, outage, &outcome);
         } else if outage.kind == Kind::Freeze {
             self.emit(scene, group, Update::Survived(outage.assignment));
         }

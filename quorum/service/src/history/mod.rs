@@ -157,6 +157,11 @@ impl Recorder {
         }
     }
 
+    /// Records what a group that is starting on this node has left on its former node.
+    pub(crate) fn on_data_loss(&mut self, group: &str, lost: &str) {
+        self.tracker.on_data_loss(group, lost);
+    }
+
     /// Returns the groups that have an unplanned outage, and their parents.
     pub(crate) fn interrupted_groups(&self, cx: &Context) -> BTreeSet<String> {
         let ongoing = self.tracker.all_ongoing(&scene(cx.me, &cx.node));

@@ -75,7 +75,13 @@ impl Service {
             Input::Guests(report) => {
                 self.guests.on_report(&mut self.cx, *report);
             }
-            Input::Copies(group, note) => self.copies.on_copy_event(&mut self.cx, group, *note),
+            Input::Copies(group, note) => {
+                self.copies
+                    .on_copy_event(&mut self.cx, group.clone(), *note);
+                if let Some(lost) = self.copies.lost_data(&self.cx, &group) {
+                    self.history.on_data_loss(&group, &lost);
+                }
+            }
             Input::SelfCheckDone(look) => {
                 self.self_check.on_self_check_done(
                     *look,

@@ -345,6 +345,12 @@ impl Replication {
         }
     }
 
+    /// Describes what only the predecessor had of a primary that is about to open on this node.
+    pub(crate) fn lost_data(&self, cx: &Context, group: &str) -> Option<String> {
+        let lost = &self.report(cx.me, group)?.lost;
+        (!lost.is_empty()).then(|| one_line(&lost.join(" and ")))
+    }
+
     fn propose_copy_record(
         &mut self,
         cx: &mut Context,
@@ -352,7 +358,7 @@ impl Replication {
         number: u64,
         proposal: Proposal,
     ) {
-        let lost = self.report(cx.me, &group).map(|one| one.lost.join(" and "));
+        let lost = self.lost_data(cx, &group);
         let Some(worker) = self.workers.get_mut(&group) else {
             return;
         };
@@ -371,8 +377,8 @@ impl Replication {
             reason += &format!(", but no longer on {}", stale.join(", "));
         }
         let mut author = AUTHOR;
-        if let Some(lost) = lost.filter(|lost| !lost.is_empty()) {
-            reason += &format!("; the change of its primary has lost {}", one_line(&lost));
+        if let Some(lost) = lost {
+            reason += &format!("; the change of its primary has lost {lost}");
             author = LOSS_AUTHOR;
         }
         let verb = proposal.into_verb(group, clock().clock.wall_ms);
