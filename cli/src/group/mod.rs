@@ -207,6 +207,9 @@ struct Create {
     /// write to them
     #[arg(long)]
     accept_no_aptpl: bool,
+    /// Use an agent with standbys, whose failover loses the writes that they have not yet received
+    #[arg(long)]
+    accept_async_loss: bool,
     /// The memory that the group needs on a node, such as 4GiB (default: that of its virtual
     /// machine)
     #[arg(long, value_name = "SIZE")]
@@ -482,8 +485,12 @@ impl Create {
                 settings.insert(name.to_owned(), value.clone());
             }
         }
-        if self.accept_no_aptpl {
-            settings.insert("accept_no_aptpl".to_owned(), "yes".to_owned());
+        let consents = [
+            ("accept_no_aptpl", self.accept_no_aptpl),
+            ("accept_async_loss", self.accept_async_loss),
+        ];
+        for (name, _) in consents.into_iter().filter(|(_, is_given)| *is_given) {
+            settings.insert(name.to_owned(), "yes".to_owned());
         }
         normalize("groups", &mut settings)?;
         self.parts

@@ -443,6 +443,7 @@ fn databases_and_guests_await_their_hand_over() {
         "groups.cache.resources.redis",
         &[r#"parameters.standbys = "yes""#],
     );
+    assert_table(&document, "groups.cache", &["accept_async_loss = true"]);
     assert_table(
         &document,
         "groups.mail.resources.mail",

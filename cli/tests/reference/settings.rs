@@ -229,6 +229,11 @@ const KEY_DESCRIPTIONS: &[(&str, &str, &str)] = &[
         "no",
     ),
     (
+        "groups/accept_async_loss",
+        "a failover may lose the writes that an agent's standbys have not yet received",
+        "no",
+    ),
+    (
         "groups/standby_of",
         "the replicated group whose standbys it runs beside",
         "none",

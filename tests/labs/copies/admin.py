@@ -407,9 +407,10 @@ class Findings(Admin):
         said = self.lab.qctl(primary, "node", "pause", primary, check=False)
         self.lab.expect(why in said, said)
 
-    def until_event(self, text: str) -> None:
+    def until_reported(self, text: str) -> None:
         node, _standby = self.well()
-        self.lab.until(f"the event {text}", lambda: text in self.lab.qctl(node, "events", "db"))
+        self.lab.until(f"the event {text}", lambda: f"has {text}" in self.lab.qctl(node, "events", "db"))
+        self.lab.until(f"the history {text}", lambda: text in self.lab.qctl(node, "history", "db"))
 
     def unlogged(self, _: Status) -> str:
         self.lab.ask("CREATE UNLOGGED TABLE unlogged (n int PRIMARY KEY, more text)")
@@ -417,13 +418,21 @@ class Findings(Admin):
         self.lab.ask("INSERT INTO unlogged VALUES (1)")
         self.group("restart")
         self.expect_move_refused("would lose the rows of unlogged tables")
+        primary, standby = self.well()
+        said = self.group("set", f"only={standby}", check=False)
+        self.lab.expect("would lose the rows of unlogged tables" in said, said)
+        self.group("stop")
+        self.group("set", f"prefer={standby}")
+        self.group("start")
+        self.group("set", "prefer=")
+        self.lab.expect(self.well()[0] == primary, "it started without its rows")
         self.lab.expect(self.lab.ask("SELECT n FROM unlogged") == ["1"], "its rows were lost")
         self.group("set", "discard_unlogged=yes")
         self.group("move")
-        self.until_event("has lost the rows of unlogged tables")
+        self.until_reported("lost the rows of unlogged tables")
         self.group("set", "discard_unlogged=")
         self.lab.ask("DROP TABLE unlogged")
-        return "unlogged rows survived a restart, and a move lost them only when that was allowed"
+        return "unlogged rows survived a restart and a stop, and a move lost them only when that was allowed"
 
     def own_slots(self, _: Status) -> str:
         self.lab.ask("SELECT pg_create_logical_replication_slot('feed', 'test_decoding')")
@@ -443,7 +452,7 @@ class Findings(Admin):
         with self.setting("max_replication_slots = 1", self.well()[1]):
             self.expect_move_refused("too low a max_replication_slots")
         self.fail_over()
-        self.until_event("has lost the replication slot feed")
+        self.until_reported("lost the replication slot feed")
         self.lab.ask("DROP TABLE fed")
         return "slots moved with their unread changes, and a failover reported their loss"
 

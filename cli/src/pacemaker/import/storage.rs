@@ -40,8 +40,20 @@ pub(super) fn translate(draft: &mut Draft) {
             translate_guest_storage(draft, at);
         } else if draft.members[at].facts().works_outside_group() {
             fence_external_work(draft, at);
+        } else if draft.members[at].parameters.contains_key("standbys") {
+            accept_async_loss(draft, at);
         }
     }
+}
+
+/// An agent's standbys lag behind just as they did under Pacemaker.
+fn accept_async_loss(draft: &mut Draft, at: usize) {
+    let (id, group) = (draft.members[at].id.clone(), draft.members[at].group);
+    let values = &mut draft.groups[group].values;
+    values.insert("accept_async_loss", true.into());
+    let text = "a failover loses the writes that no standby has received, as in Pacemaker; the \
+                group's `accept_async_loss` allows that";
+    draft.note(&id, text);
 }
 
 /// The cluster reserves a volume's disks, but a CIB does not show whether they support that.

@@ -185,16 +185,6 @@ impl Validator<'_> {
         Ok(edit.into_effects())
     }
 
-    /// Refuses a planned move that would lose what replication does not carry.
-    pub(super) fn check_move_loses_nothing(
-        &self,
-        group: &Group,
-        to: Option<&str>,
-    ) -> Validated<()> {
-        let loss = self.seen.move_loss(self.views(), group, to);
-        loss.map_or(Ok(()), |why| Err(refuse(code::REFUSED, why)))
-    }
-
     /// Returns the named group if `node` is online and keeps a copy of its data.
     fn group_with_copy_on(&self, name: &str, node: &str) -> Validated<&Group> {
         let group = self.changeable_group(name)?;

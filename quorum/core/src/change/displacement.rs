@@ -21,7 +21,6 @@ impl Validator<'_> {
             .pop()
             .ok_or(refusal)?;
         self.check_stays_with_leader(group, &node.name)?;
-        self.check_move_loses_nothing(group, Some(&node.name))?;
         let mut edit = self.edit();
         edit.set(group_key(group, "target"), node.name.as_str());
         edit.set(group_key(group, "awaits"), node.name.as_str());

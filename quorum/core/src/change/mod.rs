@@ -13,6 +13,7 @@
 //!   and leaves the rest to the planner.
 
 mod absence;
+mod async_loss;
 mod config;
 mod configure;
 mod copies;
@@ -34,6 +35,7 @@ mod hold;
 mod instance_settings;
 mod instances;
 mod level;
+mod move_losses;
 mod moves;
 mod no_aptpl;
 mod nodes;
@@ -270,7 +272,9 @@ impl Change {
         external_work::check_change(&self.verb, &scope.groups, newest.views(), after.views())?;
         volumes::check_change(&self.verb, &scope.groups, newest.views(), after.views())?;
         unfenced::check_change(&self.verb, &scope.groups, newest.views(), after.views())?;
+        async_loss::check_change(&self.verb, &scope.groups, newest.views(), after.views())?;
         type_names::check_change(&self.verb, &scope.groups, newest.views(), after.views())?;
+        validator.check_sends_none_away(&scope.groups, &after)?;
         secrets::check_references(&effects, &after)?;
         if let Verb::AddResource { group, .. } | Verb::SetResource { group, .. } = &self.verb {
             validator.check_can_follow_disk(group, &after)?;

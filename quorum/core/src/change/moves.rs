@@ -119,7 +119,6 @@ impl Validator<'_> {
         }
         let mut edit = self.edit();
         self.check_stays_with_leader(group, to)?;
-        self.check_move_loses_nothing(group, Some(to))?;
         self.move_or_migrate(&mut edit, group, to);
         edit.delete(group_key(group, "displaced"));
         edit.delete(group_key(group, "away_from"));

@@ -203,7 +203,7 @@ impl Validator<'_> {
         self.node(name)?;
         let leaves = |group: &&Group| !keep && !group.keeps_running && !group.held;
         for group in self.groups_on(name).filter(leaves) {
-            self.check_move_loses_nothing(group, None)?;
+            self.check_move_loses_nothing(group)?;
         }
         let mut edit = self.edit();
         self.try_all_targets_again(&mut edit, name);
@@ -260,7 +260,6 @@ impl Validator<'_> {
             let can_return = runs_elsewhere
                 && group.wanted
                 && !group.held
-                && self.check_move_loses_nothing(group, Some(name)).is_ok()
                 && group.migration_copy_node().is_none();
             can_return && group.was_moved_from(name) && !group.is_on_quorum_disk()
         });

@@ -264,6 +264,7 @@ impl Findings<'_> {
         }
         let consents = [
             (group.disks.accepts_no_aptpl, "accept_no_aptpl"),
+            (group.accepts_async_loss, "accept_async_loss"),
             (group.may_fall_back_to_lease, "proof=auto-or-lease"),
         ];
         for (is_given, setting) in consents {

@@ -1,5 +1,6 @@
 //! Further inputs of the replica controller. Not part of the supported API.
 
+pub use super::async_loss::unaccepted_async_loss;
 pub use super::content::{Comparison, Content, LastRun, LogHistory};
 pub use super::move_losses::MoveLosses;
 pub use super::provenance::{Doubt, Provenance};

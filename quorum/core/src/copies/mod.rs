@@ -30,6 +30,7 @@
 //! Any single standby may therefore lack a write, so enough copies must be compared before one is
 //! promoted.
 
+mod async_loss;
 mod content;
 mod controller;
 mod inspection;

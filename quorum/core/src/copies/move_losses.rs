@@ -1,7 +1,8 @@
 //! What a move would lose although every copy is current, because replication does not carry it.
 //!
-//! The primary's node reports it. A planned move then waits for the group's settings to allow the
-//! loss, while a failure or a shutdown still moves the group.
+//! The primary's node reports it, and the database remembers it from a stop until the group is
+//! online again. The other nodes have an obstacle until the group's settings allow the loss, or its
+//! node fails or shuts down.
 
 use crate::level::Level;
 use crate::placement::Facts;
@@ -18,41 +19,54 @@ pub struct MoveLosses {
     /// The replication slots that each other node could not take over, as a noun phrase.
     #[n(1)]
     pub slots: BTreeMap<String, String>,
+    /// Whether there are any slots. Only a standby that is running can tell that it could take them.
+    #[cbor(n(2), default)]
+    pub has_slots: bool,
 }
 
 impl Facts<'_> {
-    /// Returns why the group must not be moved on purpose to the node `to`. If the planner is to
-    /// choose the node, pass `None`.
-    pub(crate) fn move_loss(
-        &self,
-        views: &Views,
-        group: &Group,
-        to: Option<&str>,
-    ) -> Option<String> {
-        let (from, record) = group.node().zip(group.copies.as_ref())?;
-        let losses = self.nodes.get(from)?.move_losses.get(&group.name)?;
+    /// Returns what the node of an assigned group reports.
+    pub(crate) fn reported_losses(&self, group: &Group) -> Option<&MoveLosses> {
+        self.nodes.get(group.node()?)?.move_losses.get(&group.name)
+    }
+
+    /// Describes what the group would lose on the node `to`, and how to allow that. The text
+    /// continues a sentence.
+    pub(crate) fn loss_on(&self, views: &Views, group: &Group, to: &str) -> Option<String> {
+        let is_target = group.copies.as_ref()?.is_current_on(to) && group.latest_node()? != to;
         // Older programs lack the settings that allow a loss.
-        if !views.cluster.has_level(Level::SEVEN) {
+        if !is_target || !views.cluster.has_level(Level::SEVEN) {
             return None;
         }
-        let is_target = |node: &&String| *node != from && to.is_none_or(|to| to == *node);
-        record.current.iter().filter(is_target).find_map(|node| {
-            let unlogged = losses.unlogged.as_ref().zip(Some("discard_unlogged"));
-            let slots = losses.slots.get(node).zip(Some("discard_slots"));
-            let all = [
-                unlogged.filter(|_| !group.discards_unlogged),
-                slots.filter(|_| !group.discards_slots),
-            ];
-            let (lost, settings): (Vec<&str>, Vec<String>) = (all.into_iter().flatten())
-                .map(|(what, setting)| (what.as_str(), format!("{setting}=yes")))
-                .unzip();
-            let (name, lost, settings) = (&group.name, lost.join(" and "), settings.join(" "));
-            (!lost.is_empty()).then(|| {
-                format!(
-                    "a move of {name} to {node} would lose {lost}. To allow that: qctl group set \
-                     {name} {settings}"
-                )
-            })
+        let (unlogged, slots) = if let Some(losses) = self.reported_losses(group) {
+            let slots = losses.slots.get(to).map(String::as_str);
+            (losses.unlogged.as_deref(), slots)
+        } else {
+            let slots = group.has_slots_on_last.then_some("replication slots");
+            (group.unlogged_on_last.as_deref(), slots)
+        };
+        let all = [
+            (unlogged.filter(|_| !group.discards_unlogged)).zip(Some("discard_unlogged=yes")),
+            (slots.filter(|_| !group.discards_slots)).zip(Some("discard_slots=yes")),
+        ];
+        let (lost, settings): (Vec<&str>, Vec<&str>) = all.into_iter().flatten().unzip();
+        let (name, lost, settings) = (&group.name, lost.join(" and "), settings.join(" "));
+        (!lost.is_empty())
+            .then(|| format!("would lose {lost} (to allow that: qctl group set {name} {settings})"))
+    }
+
+    /// Returns why the group must not be sent away from its node on purpose.
+    pub(crate) fn move_loss(&self, views: &Views, group: &Group) -> Option<String> {
+        group.copies.as_ref()?.current.iter().find_map(|node| {
+            let loss = self.loss_on(views, group, node)?;
+            Some(format!("a move of {} to {node} {loss}", group.name))
         })
+    }
+}
+
+impl Group {
+    /// Returns the node that has the group, or else the one that had it last.
+    pub(crate) fn latest_node(&self) -> Option<&str> {
+        self.node().or(self.last.as_deref())
     }
 }

@@ -63,6 +63,8 @@ pub enum Obstacle {
     UnstoredFiles(String, String),
     /// Nothing is mounted at this path of the group's `unfenced_storage`.
     MountMissing(String),
+    /// The node lacks data that replication does not carry. The text begins with "would lose".
+    WouldLose(String),
 }
 
 /// Formats the rest of a sentence that begins with the node's name.
@@ -89,6 +91,7 @@ impl fmt::Display for Obstacle {
                 write!(f, "lacks the files that {node} could not store: {why}")
             }
             Self::MountMissing(path) => write!(f, "has not mounted {path}"),
+            Self::WouldLose(loss) => f.write_str(loss),
             Self::NotAllowed => f.write_str("is not one of the group's allowed nodes"),
             Self::TypeMissing(kind) => write!(f, "lacks the prerequisites for {kind}"),
             Self::DiskIsWith(owner) => {
@@ -248,6 +251,7 @@ impl<'a> Board<'a> {
         why.or_else(|| self.mount_obstacle(group, name))
             .or_else(|| self.data_disk_obstacle(group, node))
             .or_else(|| self.files_obstacle(group, node))
+            .or_else(|| self.loss_obstacle(group, name))
             .or_else(|| self.capacity_obstacle(group, node))
     }
 
@@ -309,6 +313,7 @@ impl<'a> Board<'a> {
         if nodes.is_empty() {
             let home = self
                 .node_with_files(group)
+                .or_else(|| self.node_with_unreplicated(group))
                 .filter(|_| group.node().is_none());
             let refuges = self
                 .fallback_nodes(group)

@@ -47,8 +47,7 @@ impl<'a> Board<'a> {
     /// Decides whether to move the group to the node of the first group in its `with` list.
     pub(super) fn plan_move_to_leader(&self, group: &Group, present: &Assignment) -> Option<Order> {
         let to = self.leaders_node(group)?;
-        let is_lossy = || self.move_loss(group, Some(&to.name)).is_some();
-        if to.name == present.node || !self.is_online(group, present) || is_lossy() {
+        if to.name == present.node || !self.is_online(group, present) {
             return None;
         }
         let mut draft = OrderBuilder::for_group(self, group, "placement");

@@ -44,16 +44,6 @@ impl Board<'_> {
         (!fits).then(|| Obstacle::NoStandby(leader.name.clone()))
     }
 
-    /// Returns why the group must not be moved on purpose to `to`, or to any node.
-    pub(super) fn move_loss(&self, group: &Group, to: Option<&str>) -> Option<String> {
-        self.seen.move_loss(self.views, group, to)
-    }
-
-    /// Returns whether the group stays despite `why`, because a drain would lose some of its data.
-    pub(super) fn drain_would_lose(&self, group: &Group, why: &Obstacle) -> bool {
-        matches!(why, Obstacle::Paused | Obstacle::Rolling) && self.move_loss(group, None).is_some()
-    }
-
     /// Clears the failures recorded for a node once its copy is current again and the primary is
     /// stable. A start often fails only because the copy was unsuitable. That failure must not
     /// prevent a later takeover.

@@ -32,6 +32,7 @@ impl<'a> Board<'a> {
             .views
             .occupants(&node.name, Occupancy::Displaceable)
             .take_while(|other| priorities.of(other) < priority)
+            .filter(|other| self.move_loss(other).is_none())
             .filter(|other| !self.victims.displaced_by.contains_key(other.name.as_str()));
         let (mut victims, mut freed) = (Vec::new(), Size::default());
         while !suffices(freed) {

@@ -66,7 +66,6 @@ impl Board<'_> {
         let just_failed = self.failures_on(group, &node.name, FAILURE_PERIOD) > 0;
         !self.migration_failed_recently(group, node)
             && self.has_steady_instances(group, node, INSTANCE_UPTIME_MIN)
-            && self.move_loss(group, Some(&node.name)).is_none()
             && !self.is_unchecked(group, node)
             && !self.lacks_replies(group, node)
             && node.roll_stage() != Some(crate::views::roll::Stage::Return)

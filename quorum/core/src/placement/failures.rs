@@ -12,6 +12,11 @@ const MISSING_REPORT_DELAY: Duration = Duration::from_secs(10);
 impl<'a> Board<'a> {
     /// Returns whether another node would get the group if it failed on its node now.
     pub(super) fn can_move_after_failure(&self, group: &Group) -> bool {
+        let failing = self.move_loss(group).map(|_| Group {
+            fails_over: true,
+            ..group.clone()
+        });
+        let group = failing.as_ref().unwrap_or(group);
         let is_untried = |node: &Node| self.should_try(group, node, group.node());
         !self.reached_move_limit(group) && self.has_candidate(group, &is_untried)
     }

@@ -15,18 +15,20 @@ impl<'a> Board<'a> {
         if node.is_rolling() && group.assignment.is_none() {
             return Some(node);
         }
-        let seen = self.seen.groups.get(&group.name);
-        let failure = seen.and_then(|seen| seen.failed.as_ref());
-        let has_failed = failure
-            .zip(group.assignment.as_ref())
-            .is_some_and(|(failure, present)| failure.assignment == present.at);
         let obstacle = self.lasting_obstacle(group, node);
-        let must_leave = has_failed
-            || group.fails_over
+        let must_leave = self.is_failing_over(group)
             || obstacle.is_some_and(|why| why != Obstacle::Rolling)
             || self.disk_obstacle(group, node).is_some()
             || self.lacks_replies(group, node);
         (!must_leave).then_some(node)
+    }
+
+    /// Returns whether the group has failed on its node, or was released because of a fault.
+    pub(super) fn is_failing_over(&self, group: &Group) -> bool {
+        let seen = self.seen.groups.get(&group.name);
+        let failure = seen.and_then(|seen| seen.failed.as_ref());
+        let mut both = failure.zip(group.assignment.as_ref()).into_iter();
+        group.fails_over || both.any(|(failure, present)| failure.assignment == present.at)
     }
 
     pub(super) fn files_obstacle(&self, group: &Group, node: &Node) -> Option<Obstacle> {
@@ -56,10 +58,12 @@ impl<'a> Board<'a> {
             )
     }
 
-    /// Records with a release that the stop must not wait for the group's files.
+    /// Records with a release that the group must leave although its files or some of its data
+    /// stay behind.
     pub(super) fn mark_failover(&self, draft: &mut OrderBuilder<'_>, group: &Group) {
         let has_files = group.resources.values().any(|one| !one.follows.is_empty());
-        if has_files && self.views.cluster.has_level(Level::FOUR) {
+        if has_files && self.views.cluster.has_level(Level::FOUR) || self.move_loss(group).is_some()
+        {
             draft.set("fails_over", true);
         }
     }

@@ -9,6 +9,7 @@
 
 use super::board::{Board, MOVES_PERIOD, OrderBuilder};
 use super::followed::{abandon_files, with_files_note};
+use super::move_losses::LEFT_ON_LAST_KEYS;
 use super::{Guard, ObservedFailure, Obstacle, Order, Wait};
 use crate::level::Level;
 use crate::views::{Assignment, Group, Node};
@@ -322,7 +323,6 @@ impl<'a> Board<'a> {
         } else if let Some(why) = self.obstacle(group, node)
             && !(why == Obstacle::Paused && node.keeps && self.is_enabled(Guard::PauseMayKeep))
             && !self.tolerates(group, &why)
-            && !self.drain_would_lose(group, &why)
             && !self.waits_for_better_instance(group, from, &why)
             && (stops_for_roll
                 || elsewhere().is_some()
@@ -333,6 +333,7 @@ impl<'a> Board<'a> {
             return self
                 .clear_fixed_failures(group, present)
                 .or_else(|| self.complete_move(group, present))
+                .or_else(|| self.forget_what_was_left(group))
                 .or_else(|| self.end_retries(group, present))
                 .or_else(|| self.clear_standby_failures(group, present))
                 .or_else(|| self.plan_move_to_leader(group, present))
@@ -402,6 +403,7 @@ impl<'a> Board<'a> {
     fn unassign(&self, group: &Group, present: &Assignment) -> Option<Order> {
         let mut draft = OrderBuilder::for_group(self, group, "placement");
         draft.set("last", present.node.as_str());
+        self.note_what_is_left(&mut draft, group);
         draft.clear(&[
             "node",
             "assigned",
@@ -445,6 +447,9 @@ impl<'a> Board<'a> {
         self.copy_resources(draft, group);
         draft.clear(&["released", "target", "last", "freed", "failed", "mended"]);
         draft.clear(&["awaits", "displaced_by", "fails_over"]);
+        if group.latest_node() != Some(to) {
+            draft.clear(LEFT_ON_LAST_KEYS);
+        }
         abandon_files(draft, group, to);
         // Keep `back` only while the group is moving away from the node that `back` names.
         if group.back.as_deref() != group.node() || group.node() == Some(to) {

@@ -40,6 +40,7 @@ mod guards;
 mod instance_updates;
 mod instances;
 mod migrating;
+mod move_losses;
 mod nodes;
 mod observed;
 mod prospects;
@@ -81,6 +82,7 @@ pub use gaps::Gap;
 pub(crate) use gaps::can_own;
 #[doc(hidden)]
 pub use guards::{Guard, Guards};
+pub(crate) use move_losses::is_sent_away;
 pub use observed::{Clock, ObservedFailure, ObservedGroup, needed_for};
 pub(crate) use prospects::{Prospects, prospects};
 pub(crate) use reservations::reserve_for_moves;

@@ -76,6 +76,15 @@ impl Board<'_> {
         })
     }
 
+    /// Returns whether another node confirms that `node` has lost one of the group's networks.
+    pub(super) fn has_lost_network_alone(&self, group: &Group, node: &Node) -> bool {
+        self.node_without_replies(node).is_some_and(|observed| {
+            let networks = group.networks_to_reach(self.views);
+            let mut confirmers = networks.filter_map(|one| observed.unanswered(&one.name));
+            confirmers.any(|nodes| !nodes.is_empty())
+        })
+    }
+
     fn node_without_replies(&self, node: &Node) -> Option<&NodeFacts> {
         self.seen
             .nodes

@@ -87,16 +87,18 @@ impl Board<'_> {
     /// Returns the group's preferred node if that node may still be booting in a cold start.
     ///
     /// The node on which the group last ran does not count as a preferred node. The group starts
-    /// there if the node is back, but does not wait for the node.
+    /// there if the node is back, but waits for it only if it would lose data elsewhere.
     fn awaited_node<'g>(&self, group: &'g Group) -> Option<&'g str> {
-        let last = group.node().or(group.last.as_deref());
-        if last.is_some_and(|last| self.seen.is_member(last)) {
+        let last = group.latest_node();
+        let needed = last.filter(|_| group.node().is_none() && self.move_loss(group).is_some());
+        if needed.is_none() && last.is_some_and(|last| self.seen.is_member(last)) {
             return None;
         }
         let mut awaited = None;
-        for name in group.first_choices().filter(|_| self.seen.cold) {
+        let preferred = group.first_choices().filter(|_| needed.is_none());
+        for name in preferred.chain(needed).filter(|_| self.seen.cold) {
             let node = self.views.nodes.get(name)?;
-            if node.is_withdrawn() || node.evicted {
+            if node.is_withdrawn() && needed.is_none() || node.evicted {
                 continue;
             }
             // A node that has left was shut down cleanly, like most nodes before a cold start. Its

@@ -88,7 +88,7 @@ pub struct Group {
     /// What a failover of the current assignment waits for, in addition to the lease.
     #[doc(hidden)]
     pub fencing_wait: Option<FencingWait>,
-    /// Whether the release is a failover. Set only for groups with followed files.
+    /// Whether the release is a failover. Set only for groups that leave files or data behind.
     pub(crate) fails_over: bool,
     /// The target of a move requested by an operator.
     pub target: Option<String>,
@@ -96,6 +96,10 @@ pub struct Group {
     pub back: Option<String>,
     /// The node that last ran the group, while the group is unassigned.
     pub last: Option<String>,
+    /// The data without a log that a stop has left on the group's node, as a noun phrase.
+    pub(crate) unlogged_on_last: Option<String>,
+    /// Whether a stop has left replication slots on the group's node.
+    pub(crate) has_slots_on_last: bool,
     /// The node where the group would be running if the cluster had not moved it automatically. A
     /// failback undoes that move.
     pub displaced: Option<String>,
@@ -141,6 +145,8 @@ pub struct Group {
     pub(crate) discards_unlogged: bool,
     /// Whether a planned move may lose replication slots.
     pub(crate) discards_slots: bool,
+    /// Whether a failover may lose the writes that an agent's standbys have not yet received.
+    pub(crate) accepts_async_loss: bool,
     /// How many instances the group has, or its parent if it is an instance itself.
     pub instances: Option<Instances>,
     /// Whether the instance keeps running while its node is drained.
@@ -274,6 +280,8 @@ impl Group {
             target: read.text("target")?,
             back: read.text("back")?,
             last: read.text("last")?,
+            unlogged_on_last: read.text("last_unlogged")?,
+            has_slots_on_last: read.flag("last_slots")?,
             displaced: read.text("displaced")?,
             away_from: read.list("away_from")?,
             left_for: read.position("left_for")?,
@@ -294,6 +302,7 @@ impl Group {
             standby_of: read.text("standby_of")?,
             discards_unlogged: read.flag("discard_unlogged")?,
             discards_slots: read.flag("discard_slots")?,
+            accepts_async_loss: read.flag("accept_async_loss")?,
             instances: read.parsed("instances")?,
             clone_numbers: read.text("clone")?,
             keeps_running: read.text("drain")?.as_deref() == Some("keep"),

@@ -142,8 +142,6 @@ impl<'a> Board<'a> {
             format!("{name} stays on {on}: {to} {why}")
         } else if on == to || self.leaders_node(group).is_some() {
             format!("{name} needs no move back to {to}")
-        } else if let Some(loss) = self.move_loss(group, Some(to)) {
-            format!("{name} stays on {on}: {loss}")
         } else {
             let has_job = self.has_running_job(group);
             if has_job && self.waits_for_jobs(home.turn.as_ref()?) {

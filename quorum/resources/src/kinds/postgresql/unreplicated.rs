@@ -11,7 +11,7 @@
 use super::copy::DatabaseCopy;
 use super::server::RunningServer;
 use super::unlogged::UnloggedTables;
-use super::user_slots::UserSlot;
+use super::user_slots::{UserSlot, UserSlots};
 use super::wal;
 use crate::kinds::standby::{CopyObservation, Site, Stand, files};
 use crate::kinds::{Outcome, Trouble};
@@ -38,7 +38,7 @@ struct Inventory {
     start: u64,
     /// The end of the WAL, once the primary has shut down cleanly.
     stopped_at: Option<u64>,
-    slots: Vec<UserSlot>,
+    slots: UserSlots,
     has_unlogged_rows: bool,
 }
 
@@ -97,7 +97,7 @@ impl DatabaseCopy {
         let own = Inventory {
             start: last_start(&lineage),
             stopped_at,
-            slots: UserSlot::read_all(server),
+            slots: UserSlots::read(server),
             has_unlogged_rows: server.as_user(|| tables.have_rows(&server.file("base"))),
         };
         let text = serde_json::to_string(&own).unwrap_or_default();
@@ -105,6 +105,7 @@ impl DatabaseCopy {
         if is_primary {
             sight.move_losses.unlogged = own.has_unlogged_rows.then(|| UNLOGGED_ROWS.into());
             sight.move_losses.slots = self.slots_left_behind(site, &own.slots);
+            sight.move_losses.has_slots = own.slots.names().next().is_some();
         }
     }
 
@@ -118,12 +119,16 @@ impl DatabaseCopy {
     }
 
     /// Describes the first slot that each other node could not take.
-    fn slots_left_behind(&self, site: &Site, slots: &[UserSlot]) -> BTreeMap<String, String> {
+    fn slots_left_behind(&self, site: &Site, slots: &UserSlots) -> BTreeMap<String, String> {
         let left = site.peers.iter().filter_map(|peer| {
+            if let Some(name) = slots.unknown.first() {
+                let what = format!("the replication slot {name}, whose file this qctl cannot read");
+                return Some((peer.name.clone(), what));
+            }
             let text = peer.fact(&self.resource, VERDICTS_FACT).unwrap_or_default();
             let mut verdicts: Verdicts = serde_json::from_str(text).unwrap_or_default();
             let unchecked = || Some("has not checked it yet".to_owned());
-            slots.iter().find_map(|UserSlot { name, .. }| {
+            slots.known.iter().find_map(|UserSlot { name, .. }| {
                 let (why, node) = (verdicts.remove(name).unwrap_or_else(unchecked)?, &peer.name);
                 let what = format!("the replication slot {name}, because {node} {why}");
                 Some((node.clone(), what))
@@ -134,9 +139,13 @@ impl DatabaseCopy {
 
     /// Returns the slots of the primary that this copy does not have.
     fn missing_slots(&self) -> Vec<UserSlot> {
-        let own = UserSlot::read_all(&self.server);
-        let theirs = self.unreplicated.primary.iter().flat_map(|one| &one.slots);
-        let missing = theirs.filter(|slot| own.iter().all(|one| one.name != slot.name));
+        let own = UserSlots::read(&self.server);
+        let theirs = self
+            .unreplicated
+            .primary
+            .iter()
+            .flat_map(|one| &one.slots.known);
+        let missing = theirs.filter(|slot| own.names().all(|name| *name != slot.name));
         missing.cloned().collect()
     }
 
@@ -146,7 +155,11 @@ impl DatabaseCopy {
         running: &RunningServer,
         end: u64,
     ) -> Result<Option<Verdicts>, Trouble> {
-        let theirs = self.unreplicated.primary.iter().flat_map(|one| &one.slots);
+        let theirs = self
+            .unreplicated
+            .primary
+            .iter()
+            .flat_map(|one| &one.slots.known);
         let mut verdicts: Verdicts = theirs.map(|slot| (slot.name.clone(), None)).collect();
         if verdicts.is_empty() {
             return Ok(None);
@@ -179,7 +192,7 @@ impl DatabaseCopy {
         let is_logical = |level: String| level.eq_ignore_ascii_case("logical");
         let room = config.get("max_replication_slots");
         let room: usize = room.map_or(10, |text| text.parse().unwrap_or(0));
-        let needed = self.missing_slots().len() + UserSlot::read_all(&self.server).len();
+        let needed = self.missing_slots().len() + UserSlots::read(&self.server).names().count();
         let oldest = wal::oldest_segment_start(&self.server.file("pg_wal"), sizes);
         let log_from = oldest.unwrap_or(u64::MAX).max(kept_from);
         let why = if slot.plugin.is_some() && !config.get("wal_level").is_some_and(is_logical) {
@@ -214,6 +227,10 @@ impl DatabaseCopy {
                 false => lost.push(format!("the replication slot {}", slot.name)),
             }
         }
+        let own = UserSlots::read(&self.server);
+        let unknown = theirs.slots.unknown.iter();
+        let unknown = unknown.filter(|name| own.names().all(|one| one != *name));
+        lost.extend(unknown.map(|name| format!("the replication slot {name}")));
         self.unreplicated.lost = lost;
         if !taken.is_empty() {
             let names = Vec::from_iter(taken.iter().map(|slot| slot.name.as_str()));

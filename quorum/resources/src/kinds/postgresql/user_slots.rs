@@ -7,20 +7,25 @@ use crate::kinds::standby::files;
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::Path;
 
-/// The offsets of fields in a slot's file `state`, which are the same in versions 15 to 18.
+/// The first field of a slot's file `state`.
+const MAGIC: u32 = 0x0105_1ca1;
+/// The formats of that file in PostgreSQL 15, 16, and 17 and 18. They have the same size in bytes,
+/// and the same offsets of the following fields.
+const KNOWN_FORMATS: [u32; 3] = [2, 3, 5];
+const STATE_BYTES: usize = 200;
+const FORMAT_AT: usize = 8;
 const NAME_AT: usize = 16;
 const PERSISTENCY_AT: usize = 84;
 const RESTART_POSITION_AT: usize = 96;
 const PLUGIN_AT: usize = 129;
 /// The size of a field that holds a name.
 const NAME_BYTES: usize = 64;
-/// A file `state` is far shorter than this many bytes.
-const STATE_BYTES_MAX: u64 = 1024;
 
-/// A persistent slot.
+/// A slot whose file has a known format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(super) struct UserSlot {
@@ -32,25 +37,63 @@ pub(super) struct UserSlot {
     state: Vec<u8>,
 }
 
-impl UserSlot {
-    /// Returns the slots in a data directory, except for those of the cluster's standbys.
-    pub(super) fn read_all(server: &Server) -> Vec<Self> {
-        let read = |entry: fs::DirEntry| {
-            let directory = Some(entry.path()).filter(|path| !is_standby_slot(path))?;
+/// The slots in a data directory, except for those of the cluster's standbys.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(super) struct UserSlots {
+    pub(super) known: Vec<UserSlot>,
+    /// The names of the slots whose files are unreadable or have an unknown format.
+    pub(super) unknown: Vec<String>,
+}
+
+impl UserSlots {
+    pub(super) fn read(server: &Server) -> Self {
+        server.as_user(|| Self::read_from(&server.file("pg_replslot")))
+    }
+
+    fn read_from(directory: &Path) -> Self {
+        let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+        let mut entries = Vec::from_iter(entries.filter(|one| !is_standby_slot(&one.path())));
+        entries.sort_by_key(fs::DirEntry::file_name);
+        let mut slots = Self::default();
+        for entry in entries {
+            let name = entry.file_name().to_string_lossy().into_owned();
             let mut state = Vec::new();
-            let file = File::open(directory.join("state")).ok()?;
-            file.take(STATE_BYTES_MAX).read_to_end(&mut state).ok()?;
-            Self::parse(state).filter(|slot| entry.file_name() == *slot.name)
-        };
-        let mut slots: Vec<Self> = server.as_user(|| {
-            let entries = fs::read_dir(server.file("pg_replslot")).into_iter();
-            entries.flatten().flatten().filter_map(read).collect()
-        });
-        slots.sort_by(|one, other| one.name.cmp(&other.name));
+            let read = File::open(entry.path().join("state"))
+                .and_then(|file| file.take(STATE_BYTES as u64 + 1).read_to_end(&mut state));
+            // PostgreSQL renames the directory while it creates or drops a slot.
+            if !is_plain(&name) || read.is_err_and(|why| why.kind() == ErrorKind::NotFound) {
+                continue;
+            }
+            match UserSlot::parse(state).filter(|slot| slot.name == name) {
+                Some(slot) => slots.known.extend(slot.is_persistent().then_some(slot)),
+                None => slots.unknown.push(name),
+            }
+        }
         slots
     }
 
+    pub(super) fn names(&self) -> impl Iterator<Item = &String> {
+        let known = self.known.iter().map(|slot| &slot.name);
+        known.chain(&self.unknown)
+    }
+}
+
+fn is_plain(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+    !name.is_empty() && name.bytes().all(is_allowed)
+}
+
+impl UserSlot {
     fn parse(state: Vec<u8>) -> Option<Self> {
+        let number = |at: usize| {
+            Some(bytemuck::cast::<[u8; 4], u32>(
+                *state.get(at..)?.first_chunk()?,
+            ))
+        };
+        let is_known = number(0)? == MAGIC && KNOWN_FORMATS.contains(&number(FORMAT_AT)?);
+        if !is_known || state.len() != STATE_BYTES {
+            return None;
+        }
         let text = |at: usize| {
             let bytes = state
                 .get(at..at + NAME_BYTES)?
@@ -58,18 +101,20 @@ impl UserSlot {
                 .next()?;
             String::from_utf8(bytes.to_vec()).ok()
         };
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-        let name = text(NAME_AT).filter(|name| !name.is_empty() && name.bytes().all(is_plain))?;
+        let name = text(NAME_AT).filter(|name| is_plain(name))?;
         let position: [u8; 8] = *state.get(RESTART_POSITION_AT..)?.first_chunk()?;
         let position: u64 = bytemuck::cast(position);
         let plugin = text(PLUGIN_AT)?;
-        let is_persistent = state.get(PERSISTENCY_AT..)?.starts_with(&[0; 4]);
-        is_persistent.then(|| Self {
+        Some(Self {
             name,
             plugin: (!plugin.is_empty()).then_some(plugin),
             needs_log_from: (position != 0).then_some(position),
             state,
         })
+    }
+
+    fn is_persistent(&self) -> bool {
+        self.state[PERSISTENCY_AT..].starts_with(&[0; 4])
     }
 
     /// Adds the slot to the data directory of a server that is not running.
@@ -113,25 +158,83 @@ impl From<UserSlot> for String {
 }
 
 #[cfg(test)]
+#[cfg(target_endian = "little")]
 mod tests {
-    use super::{NAME_AT, PERSISTENCY_AT, PLUGIN_AT, UserSlot};
+    use super::{BASE64, FORMAT_AT, NAME_AT, UserSlot, UserSlots, fs};
 
-    fn state(name: &str, persistency: u8) -> Vec<u8> {
-        let mut state = vec![0; 200];
-        state[NAME_AT..][..name.len()].copy_from_slice(name.as_bytes());
-        state[PLUGIN_AT..][..8].copy_from_slice(b"pgoutput");
-        state[PERSISTENCY_AT] = persistency;
-        state
+    /// Each line has a version, a slot's name, its `restart_lsn` as that server showed it, and the
+    /// file that the server wrote.
+    const WRITTEN: &str = include_str!("user_slots.txt");
+
+    fn written_by(version: &str) -> Vec<(&'static str, Option<u64>, Vec<u8>)> {
+        let lines = WRITTEN.lines().map(|line| Vec::from_iter(line.split(' ')));
+        let slot = |words: Vec<&'static str>| {
+            let position = words[2].strip_prefix("0/");
+            let position = position.map(|hex| u64::from_str_radix(hex, 16).unwrap());
+            (
+                words[1],
+                position,
+                BASE64.decode(words[3].as_bytes()).unwrap(),
+            )
+        };
+        lines
+            .filter(|words| words[0] == version)
+            .map(slot)
+            .collect()
+    }
+
+    fn read<'a>(test: &str, files: impl IntoIterator<Item = (&'a str, Vec<u8>)>) -> UserSlots {
+        let name = format!("quorum-slots-{}-{test}", std::process::id());
+        let directory = std::env::temp_dir().join(name);
+        for (name, state) in files {
+            fs::create_dir_all(directory.join(name)).unwrap();
+            fs::write(directory.join(name).join("state"), state).unwrap();
+        }
+        let slots = UserSlots::read_from(&directory);
+        fs::remove_dir_all(directory).unwrap();
+        slots
     }
 
     #[test]
-    fn only_a_whole_persistent_slot_with_a_plain_name_is_accepted() {
-        let slot = UserSlot::parse(state("feed", 0)).unwrap();
-        assert_eq!(slot.plugin.as_deref(), Some("pgoutput"));
-        assert_eq!(UserSlot::try_from(String::from(slot.clone())), Ok(slot));
-        let cut = state("feed", 0)[..150].to_vec();
-        for bad in [state("feed", 2), state("../base", 0), state("", 0), cut] {
-            assert_eq!(UserSlot::parse(bad), None);
+    fn persistent_slots_of_each_version_are_read_as_its_server_shows_them() {
+        for version in ["15", "16", "17", "18"] {
+            let written = written_by(version);
+            let slots = read(
+                version,
+                written
+                    .iter()
+                    .map(|(name, _, state)| (*name, state.clone())),
+            );
+            assert_eq!(Vec::from_iter(slots.names()), ["backup", "feed", "idle"]);
+            assert_eq!((slots.unknown.len(), written[3].0), (0, "temp"));
+            for (slot, (name, position, _)) in slots.known.into_iter().zip(written) {
+                let plugin = (name == "feed").then_some("pgoutput");
+                assert_eq!(
+                    (slot.plugin.as_deref(), slot.needs_log_from),
+                    (plugin, position)
+                );
+                assert_eq!(UserSlot::try_from(String::from(slot.clone())), Ok(slot));
+            }
+        }
+    }
+
+    #[test]
+    fn file_of_an_unknown_format_is_listed_but_not_interpreted() {
+        let (name, _, state) = written_by("18").remove(1);
+        let with = |at: usize, byte: u8| [&state[..at], &[byte], &state[at + 1..]].concat();
+        let (cut, longer) = (state[..150].to_vec(), [&state[..], &[0; 8]].concat());
+        for other in [
+            with(FORMAT_AT, 6),
+            with(0, 0),
+            with(NAME_AT, b'/'),
+            cut,
+            longer,
+        ] {
+            let slots = read("unknown", [(name, other), ("feed.tmp", state.clone())]);
+            assert_eq!(
+                (slots.known, slots.unknown),
+                (vec![], vec![name.to_owned()])
+            );
         }
     }
 }

@@ -6,6 +6,7 @@ use crate::base::{Context, clock};
 use crate::groups::copies::Replication;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::DataCopy;
+use quorum_core::copies::internal::unaccepted_async_loss;
 use quorum_core::kinds::TypeFacts;
 use quorum_core::level::Level;
 use quorum_core::views::{Group, Node};
@@ -76,6 +77,15 @@ impl Replication {
         }
         let trouble = report.trouble.as_ref().filter(|_| is_named);
         let mut faults: Vec<String> = trouble.into_iter().cloned().chain(report.faults).collect();
+        if group.node() == Some(&node.name)
+            && unaccepted_async_loss(cx.node.views(), group).is_some()
+        {
+            faults.push(format!(
+                "a failover would lose its newest writes; to accept that: qctl group set {} \
+                 accept_async_loss=yes",
+                group.name
+            ));
+        }
         let is_standby = report.leads.is_none() && leader.is_some_and(|one| one.leads.is_some());
         if state == CopyState::Current {
             if is_reachable && !report.has_looked && faults.is_empty() {

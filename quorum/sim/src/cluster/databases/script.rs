@@ -155,10 +155,12 @@ fn execute(
             let slot = |node: &String| (node.clone(), "a slot".to_owned());
             let losses = MoveLosses {
                 unlogged: unlogged.first().map(|_| "unlogged rows".to_owned()),
+                has_slots: !nodes.is_empty(),
                 slots: nodes.into_iter().map(slot).collect(),
             };
+            let lossy = (losses != MoveLosses::default()).then(|| (GROUP.to_owned(), losses));
             all.world.with_node(node()?, |node, now| {
-                node.set_move_losses(now, [(GROUP.to_owned(), losses)].into());
+                node.set_move_losses(now, lossy.into_iter().collect());
             });
             all.run(SHORT_WAIT);
         }

@@ -364,7 +364,7 @@ impl<'a> Board<'a> {
                 let name = self.views.name_to_unhold(group);
                 let is_own_hold = self.views.cluster.held_until_ms.is_none();
                 faults.extend(is_own_hold.then(|| Fault::GroupHeld(name.to_owned())));
-            } else if let Some(loss) = self.move_loss(group, None) {
+            } else if let Some(loss) = self.move_loss(group) {
                 faults.push(Fault::MoveLoses(loss));
             } else if to.is_none() && !self.has_serving_instance(group) {
                 faults.push(Fault::Stranded(group.name.clone()));

@@ -135,11 +135,18 @@ impl Replica {
             .find_map(|one| one.refill_obstacle.clone());
         report.warnings = lines(|observation| &observation.warnings);
         report.lost = lines(|observation| &observation.lost);
-        report.move_losses = MoveLosses::default();
-        for MoveLosses { unlogged, slots } in observations.iter().map(|one| one.move_losses.clone())
-        {
-            report.move_losses.unlogged = unlogged.or(report.move_losses.unlogged.take());
-            report.move_losses.slots.extend(slots);
+        // A primary that is stopping or restarting cannot be inspected, but keeps what it had.
+        let is_open = copies.iter().all(Inspection::is_open)
+            && input.duty.assignment.iter().any(|one| !one.released);
+        if is_open || input.site.primary().is_some() {
+            report.move_losses = MoveLosses::default();
+        }
+        for losses in observations.iter().map(|one| one.move_losses.clone()) {
+            let all = &mut report.move_losses;
+            all.unlogged = losses.unlogged.or(all.unlogged.take());
+            all.slots
+                .extend(losses.slots.into_iter().filter(|_| is_open));
+            all.has_slots |= losses.has_slots;
         }
         report.timeline = observations
             .iter()
