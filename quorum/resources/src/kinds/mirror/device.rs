@@ -297,20 +297,8 @@ resource {name} {{
             std::thread::sleep(Duration::from_millis(20));
         }
         if self.state()?.is_suspended {
-            self.kill_users()?;
+            kill_users(Path::new(&format!("/dev/drbd{}", self.settings.minor)))?;
             self.run_drbdsetup_on_minor("resume-io", &[])?;
-        }
-        Ok(())
-    }
-
-    /// Kills the processes that use the device, also those outside the group. DRBD cannot fail a
-    /// suspended write that has reached the local disk, but a killed process never sees its success.
-    fn kill_users(&self) -> Outcome {
-        let node = PathBuf::from(format!("/dev/drbd{}", self.settings.minor));
-        let mut users = in_use::processes(&node).map_err(files::error_with_path(&node))?;
-        users.extend(in_use::processes_with_device_open(&node));
-        for process in users {
-            let _has_exited = kill(process, Signal::SIGKILL);
         }
         Ok(())
     }
@@ -320,5 +308,52 @@ resource {name} {{
         let path = format!("/sys/block/drbd{}/size", self.settings.minor);
         let sectors: u64 = files::read(Path::new(&path))?.trim().parse().ok()?;
         Some(sectors / 2)
+    }
+}
+
+/// Kills the processes that use a device, also those outside the group. DRBD cannot fail a
+/// suspended write that has reached the local disk, but a killed process never sees its success.
+fn kill_users(device: &Path) -> Outcome {
+    let mut users = in_use::processes(device).map_err(files::error_with_path(device))?;
+    users.extend(in_use::processes_with_device_open(device));
+    for process in users {
+        let _has_exited = kill(process, Signal::SIGKILL);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Path, Signal, kill_users};
+    use std::fs::{self, File};
+    use std::os::unix::process::ExitStatusExt;
+    use std::process::{Command, Stdio};
+
+    #[test]
+    #[expect(clippy::print_stderr, reason = "a skipped test says so")]
+    fn only_the_users_of_the_device_are_killed() {
+        let image = std::env::temp_dir().join(format!("quorum-mirror-{}", std::process::id()));
+        fs::write(&image, [0; 4096]).unwrap();
+        let mut losetup = Command::new("losetup");
+        let said = losetup.args(["--find", "--show"]).arg(&image).output();
+        let Some(said) = said.ok().filter(|said| said.status.success()) else {
+            eprintln!("SKIPPED: this test needs root and a loop device");
+            return fs::remove_file(image).unwrap();
+        };
+        let name = String::from_utf8(said.stdout).unwrap();
+        let device = Path::new(name.trim());
+        let hold = |file: &Path| {
+            let mut cat = Command::new("cat");
+            cat.stdin(Stdio::piped()).stdout(File::open(file).unwrap());
+            cat.spawn().unwrap()
+        };
+        let mut holders = [hold(device), hold(&image)];
+        let killed = kill_users(device);
+        // Waiting closes the input of a survivor, which then exits.
+        let signals = holders.each_mut().map(|one| one.wait().unwrap().signal());
+        let detached = Command::new("losetup").arg("-d").arg(device).status();
+        fs::remove_file(image).unwrap();
+        assert!(killed.is_ok() && detached.unwrap().success());
+        assert_eq!(signals, [Some(Signal::SIGKILL as i32), None]);
     }
 }
