@@ -9,6 +9,7 @@ use crate::ids::NodeNumber;
 use crate::level::Level;
 use crate::membership::{NodeStanding, Role};
 use crate::update::ReplicationMessage;
+use crate::views::{self, Views};
 use std::collections::BTreeMap;
 
 impl Node {
@@ -65,20 +66,8 @@ impl Node {
         let views = self.local_replica.replica().database().views().clone();
         self.track_eviction(&views);
         self.track_cached_evictions(now, &views);
-        let mut nodes: BTreeMap<NodeNumber, NodeStanding> = views
-            .nodes
-            .values()
-            .map(|node| (node.number, assignments::membership_status(node)))
-            .collect();
-        let own = views.node_by_identity(self.me, &self.fingerprint);
-        // A program whose protocol level is below the cluster's does not know the cluster's rules,
-        // so it counts as evicted.
-        let own = own.filter(|_| Level::new(views.cluster.level) <= Level::NEWEST);
-        if own.is_none()
-            && let Some(standing) = nodes.get_mut(&self.me)
-        {
-            *standing = NodeStanding::Expelled;
-        }
+        self.unconfirmed = None;
+        let (nodes, own) = (self.standings_in(&views), self.own_entry_in(&views));
         let successor = views.cluster.hand_over.as_ref();
         let successor = successor.filter(|order| order.since.epoch == position.epoch);
         let successor = successor.and_then(|order| views.nodes.get(&order.to));
@@ -152,6 +141,27 @@ impl Node {
             situated: None,
         };
         self.plan_at = now.at;
+    }
+
+    /// Returns this node's entry. A program whose protocol level is below the cluster's does not
+    /// know the cluster's rules, so it counts as evicted.
+    fn own_entry_in<'a>(&self, views: &'a Views) -> Option<&'a views::Node> {
+        let own = views.node_by_identity(self.me, &self.fingerprint);
+        own.filter(|_| Level::new(views.cluster.level) <= Level::NEWEST)
+    }
+
+    pub(super) fn standings_in(&self, views: &Views) -> BTreeMap<NodeNumber, NodeStanding> {
+        let mut nodes: BTreeMap<NodeNumber, NodeStanding> = views
+            .nodes
+            .values()
+            .map(|node| (node.number, assignments::membership_status(node)))
+            .collect();
+        if self.own_entry_in(views).is_none()
+            && let Some(standing) = nodes.get_mut(&self.me)
+        {
+            *standing = NodeStanding::Expelled;
+        }
+        nodes
     }
 
     /// Returns whether only application keys have changed since the views were read.

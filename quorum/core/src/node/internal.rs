@@ -13,6 +13,7 @@ pub use super::report::{AgentReplies, Endpoint, Findings, NOT_SERVED, NodeReport
 pub use super::reporting::Reporting;
 pub use super::requests::{Delivery, QUEUE_TIME_MAX};
 pub use super::state_exchange::reported_nodes;
+pub use super::unconfirmed::node_directory;
 
 use super::Node;
 use crate::Instant;

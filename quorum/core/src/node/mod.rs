@@ -64,6 +64,7 @@ mod steps;
 pub(crate) mod storage;
 mod timer_runs;
 mod trust;
+mod unconfirmed;
 mod unstable;
 pub(crate) mod yielding;
 
@@ -164,6 +165,8 @@ pub struct Node {
     started: Instant,
     membership: Membership,
     local_replica: LocalReplica,
+    /// The latest log that this node has read while it has no replica.
+    unconfirmed: Option<crate::database::Database>,
     views: CachedViews,
     runner: Runner,
     lease: Lease,
@@ -305,6 +308,7 @@ impl Node {
             started: now.at,
             membership: Membership::new(cluster, me, life, times, now.at),
             local_replica: LocalReplica::Follower(copy),
+            unconfirmed: None,
             views: CachedViews::default(),
             runner: Runner::new(surely_ended, times.frozen_at_most),
             lease: Lease::default(),

@@ -47,6 +47,7 @@ impl Node {
             blocks: super::blocked::Blocks::default(),
             notices: self.notices.clone(),
             membership: self.membership.clone(),
+            unconfirmed: None,
             views: self.views.clone(),
             states: self.states.clone(),
             links: self.links.clone(),

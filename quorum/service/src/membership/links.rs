@@ -15,6 +15,7 @@ use quorum_core::arbitration::NodeNumber;
 use quorum_core::ids::{Incarnation, Position};
 use quorum_core::level::Level;
 use quorum_core::membership::{Packet, Role};
+use quorum_core::node::internal::node_directory;
 use quorum_core::node::internal::{Findings, Reporting};
 use quorum_core::times::ClusterTimes;
 use quorum_core::views::{Prefix, Views};
@@ -344,8 +345,9 @@ impl Links {
     }
 
     pub(crate) fn update_peers(&mut self, cx: &Context) {
-        let views = cx.node.views();
-        let mut peers = listed_peers(views, cx.node.copy().position(), &cx.seat);
+        let directory = node_directory(&cx.node);
+        let views = directory.views();
+        let mut peers = listed_peers(views, directory.position(), &cx.seat);
         let networks = views.networks.values();
         let avoided = networks.filter(|network| !network.purpose.serves_cluster());
         let avoided: Vec<Prefix> = avoided.map(|network| network.prefix).collect();
@@ -404,7 +406,10 @@ impl Part for Links {
         (probed, invitations, disks): Self::Uses<'_>,
         wait: &mut Wait<'_>,
     ) {
-        if !self.departing.is_empty() || !self.moving.is_empty() {
+        // Without a replica, the peers come from the logs that this node reads.
+        let is_blank = cx.node.copy().position() == Position::START;
+        wait.on(Topics::DISKS.only_if(is_blank));
+        if is_blank || !self.departing.is_empty() || !self.moving.is_empty() {
             self.update_peers(cx);
         }
         for machine in self.removed.drain(..) {

@@ -38,6 +38,7 @@ use quorum_core::disks::hosted::{self, Layout};
 use quorum_core::ids::ClusterId;
 use quorum_core::internal::FoundAddresses;
 use quorum_core::membership::Role;
+use quorum_core::node::internal::node_directory;
 use quorum_core::times::Times;
 use quorum_net::hosted::{Caller, DiskName, HostKind, Label, Probes};
 use quorum_net::identity::Identity;
@@ -123,7 +124,7 @@ impl Hosting {
     }
 
     fn hosts(&self, cx: &Context) -> Arc<Hosts> {
-        let (replica, key) = (cx.node.copy().database(), cx.identity.fingerprint());
+        let (replica, key) = (node_directory(&cx.node), cx.identity.fingerprint());
         let mut hosts = self.hosts.borrow_mut();
         if !hosts.is_current(replica, &cx.seat) {
             *hosts = Arc::new(Hosts::of(replica, &cx.seat, self.cluster, key));

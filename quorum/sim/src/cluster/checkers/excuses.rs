@@ -18,10 +18,6 @@ pub(crate) enum Excuse {
     /// A node suspects the disk's owner early. The node ignores that owner, because the owner was
     /// removed from the cluster.
     OwnerWasRemoved,
-    /// A node without a replica adopts an uncommitted record that it read from a disk.
-    FirstCopyFromOneDisk,
-    /// A node without an owner catches up from such a replica.
-    FirstCopyReachesAPeer,
     /// A replica has a record that no owner has reported as committed, but the record is on a
     /// majority of the disks.
     OnAMajority,
@@ -55,19 +51,16 @@ pub(crate) enum Excuse {
 }
 
 use Excuse::{
-    CorruptedCopy, EmptiedAfterRecovery, FirstCopyFromOneDisk, FirstCopyReachesAPeer,
-    KnownOnOneDisk, LateRegister, LogOfEarlierMembership, LostByRecovery, LostByTheDisk,
-    OnAMajority, OnAMajorityBeforeAClaim, OnAMajorityBeforeAWipe, OwnerWasRemoved, ReadsGoBack,
-    RestartAfterLeaving, SingleNode, TwinOnTheSameNexus,
+    CorruptedCopy, EmptiedAfterRecovery, KnownOnOneDisk, LateRegister, LogOfEarlierMembership,
+    LostByRecovery, LostByTheDisk, OnAMajority, OnAMajorityBeforeAClaim, OnAMajorityBeforeAWipe,
+    OwnerWasRemoved, ReadsGoBack, RestartAfterLeaving, SingleNode, TwinOnTheSameNexus,
 };
 
 impl Excuse {
-    const ALL: [Self; 17] = [
+    const ALL: [Self; 15] = [
         KnownOnOneDisk,
         LogOfEarlierMembership,
         OwnerWasRemoved,
-        FirstCopyFromOneDisk,
-        FirstCopyReachesAPeer,
         OnAMajority,
         OnAMajorityBeforeAClaim,
         OnAMajorityBeforeAWipe,
@@ -87,8 +80,6 @@ impl Excuse {
             KnownOnOneDisk => "new node contends by a record that is not done",
             LogOfEarlierMembership => "new node contends by a log of its earlier membership",
             OwnerWasRemoved => "removed owner is suspected early",
-            FirstCopyFromOneDisk => "first copy comes from one disk",
-            FirstCopyReachesAPeer => "first copy from one disk reaches a peer",
             OnAMajority => "unreported record is on a majority",
             OnAMajorityBeforeAClaim => "unreported record was on a majority before a claim",
             OnAMajorityBeforeAWipe => "unreported record was on a majority before a wipe",

@@ -20,8 +20,6 @@ pub(crate) struct History {
     read: BTreeSet<(u8, Position)>,
     /// Like `read`, but only for logs that listed the reading host as known to all nodes.
     read_as_known: BTreeSet<(u8, Position)>,
-    /// The uncommitted positions that a node without a replica has adopted from a disk.
-    pub(super) first_copies: BTreeSet<Position>,
 }
 
 fn key_of(number: u8, field: &str) -> String {
@@ -62,10 +60,6 @@ impl History {
     /// Returns whether a disk has acknowledged or returned a record at this position.
     pub(super) fn has(&self, position: Position) -> bool {
         self.stored.contains(&position) || self.read.iter().any(|(_, last)| *last == position)
-    }
-
-    pub(super) fn has_read(&self, number: u8, last: Position) -> bool {
-        self.read.contains(&(number, last))
     }
 
     /// Returns whether a log record after `admitted` declared the node known to all nodes.

@@ -28,9 +28,7 @@ pub(super) fn check_single_owner(world: &World, number: u8) -> Option<String> {
     Some(format!("{number} and {other} both give orders"))
 }
 
-/// Checks that every record in a replica is certain to reach any later owner. The only exception is
-/// a node without a replica, which may adopt whatever it reads and pass it on to a peer that has
-/// no owner either.
+/// Checks that every record in a replica is certain to reach any later owner.
 pub(super) fn check_replica_is_committed(world: &mut World, number: u8) -> Option<String> {
     let (now, is_past_one_disk) = (world.local_time(number), world.uses_disk_set());
     let host = world.hosts.get_mut(&number)?;
@@ -49,19 +47,10 @@ pub(super) fn check_replica_is_committed(world: &mut World, number: u8) -> Optio
     if !is_member && world.truth.was_committed(node.copy().database().standing()) {
         return None;
     }
-    let is_first = before == Position::START && !is_member;
-    let history = &mut world.checkers.history;
-    let excuse = if is_first && history.has_read(number, position) {
-        history.first_copies.insert(position);
-        Some(Excuse::FirstCopyFromOneDisk)
-    } else if !is_member && history.first_copies.contains(&position) {
-        Some(Excuse::FirstCopyReachesAPeer)
-    } else {
-        // The record itself determines which disks vote on it.
-        let copy = world.hosts[&number].node.as_ref()?.views();
-        let set = copy.cluster.disks.as_ref();
-        set.and_then(|set| was_on_a_majority(world, set, position))
-    };
+    // The record itself determines which disks vote on it.
+    let copy = world.hosts[&number].node.as_ref()?.views();
+    let set = copy.cluster.disks.as_ref();
+    let excuse = set.and_then(|set| was_on_a_majority(world, set, position));
     let violation = format!("the copy of {number} has {position}, which is not done");
     world.violation_unless_excused(excuse, violation)
 }

@@ -15,6 +15,7 @@ use super::super::io::{ArbiterOrder, LogState, Output};
 use super::MultiDisk;
 use super::disk::{Disk, Log, Presence};
 use super::log_choice::{KnownSet, is_quorum};
+use crate::database::Database;
 use crate::ids::Position;
 use crate::membership::{DiskStatusUpdate, Role};
 use crate::views::DiskPlace;
@@ -151,9 +152,14 @@ impl MultiDisk {
                 self.record_log(cx, index, log);
             }
         }
-        if let Some(log) = self.latest_committed(cx) {
-            let log = (*log.database).clone();
+        let is_blank = cx.node.copy().position() == Position::START;
+        if let Some(log) = self.latest_log(cx, |disk| self.is_committed(cx, disk)) {
             cx.node.log_seen(cx.now, log);
+        } else if is_blank
+            && self.disks.iter().all(|disk| !disk.inspecting)
+            && let Some(log) = self.latest_log(cx, |_| true)
+        {
+            cx.node.on_unconfirmed_log(cx.now, log);
         }
     }
 
@@ -183,42 +189,31 @@ impl MultiDisk {
         self.is_stale = true;
     }
 
-    /// Returns the latest committed log that is ahead of this node's replica. A log is committed if
-    /// every later owner will have its records.
-    fn latest_committed(&self, cx: &Context<'_>) -> Option<&LogState> {
-        let applied = cx.node.copy().position();
-        let is_committed = |disk: &&Disk| {
-            let Some(vote) = self.vote(cx, disk) else {
-                return false;
-            };
-            let has = |wwid: &str| {
-                let seen = self.disk(wwid).and_then(|other| other.seen.as_ref());
-                seen.is_some_and(|other| {
-                    let has = other.database.position();
-                    let epoch = vote.position.epoch;
-                    has.epoch == epoch && has >= vote.position && other.claimed <= epoch
-                })
-            };
-            vote.set.is_some_and(|set| is_quorum(cx, set, has))
+    /// Returns whether every later owner will have the records that were read from this disk.
+    fn is_committed(&self, cx: &Context<'_>, disk: &Disk) -> bool {
+        let Some(vote) = self.vote(cx, disk) else {
+            return false;
         };
-        // A node without a replica does not know whether it may contend. Once all disk inspections
-        // have finished, it therefore accepts even an uncommitted log. It starts nothing based on
-        // that log.
-        let accepts_any =
-            applied == Position::START && self.disks.iter().all(|disk| !disk.inspecting);
-        let accepts_any = accepts_any || !cx.is_enabled(Guard::LooksNeedAMajority);
-        let latest = |disks: &mut dyn Iterator<Item = &'_ Disk>| {
-            let votes = disks.filter_map(|disk| Some((self.vote(cx, disk)?.position, disk.slot)));
-            votes.filter(|(position, _)| *position > applied).max()
+        let has = |wwid: &str| {
+            let seen = self.disk(wwid).and_then(|other| other.seen.as_ref());
+            seen.is_some_and(|other| {
+                let has = other.database.position();
+                let epoch = vote.position.epoch;
+                has.epoch == epoch && has >= vote.position && other.claimed <= epoch
+            })
         };
-        let committed = latest(&mut self.disks.iter().filter(is_committed));
-        let (_, slot) =
-            committed.or_else(|| latest(&mut self.disks.iter().filter(|_| accepts_any)))?;
-        self.disks
-            .iter()
-            .find(|disk| disk.slot == slot)?
-            .seen
-            .as_ref()
+        vote.set.is_some_and(|set| is_quorum(cx, set, has))
+            || !cx.is_enabled(Guard::LooksNeedAMajority)
+    }
+
+    /// Returns the latest log of the selected disks, if it is ahead of this node's replica.
+    fn latest_log(&self, cx: &Context<'_>, selects: impl Fn(&Disk) -> bool) -> Option<Database> {
+        let disks = self.disks.iter().filter(|disk| selects(disk));
+        let votes = disks.filter_map(|disk| Some((self.vote(cx, disk)?.position, disk)));
+        let (_, disk) = votes
+            .filter(|(position, _)| *position > cx.node.copy().position())
+            .max_by_key(|(position, disk)| (*position, disk.slot))?;
+        Some((*disk.seen.as_ref()?.database).clone())
     }
 }
 
