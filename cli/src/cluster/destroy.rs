@@ -28,7 +28,8 @@ const DESTROY_TIMEOUT: Duration = Duration::from_secs(90);
 Stops every group, releases the quorum disk, and makes every node and witness
 forget the cluster. Data on disks is kept, but all secrets are deleted.
 Every node must be online, or evicted first.
-It refuses while an owner that lost the disk may still have queued writes.
+It refuses while an owner that lost the disk may still have queued writes,
+or if the log cannot show that none has.
 
 Examples:
   qctl cluster destroy               prints the plan and exits with 107

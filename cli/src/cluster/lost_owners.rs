@@ -94,8 +94,7 @@ impl LostOwners {
         ))
     }
 
-    /// Refuses the release if an owner was lost, unless the operator accepts that. Otherwise prints
-    /// the warning, if there is one.
+    /// Refuses the release if an owner was or may have been lost, unless the operator accepts that.
     pub(super) fn allow_release(
         &self,
         context: &mut Context,
@@ -104,8 +103,13 @@ impl LostOwners {
         let Some(warning) = self.warning() else {
             return Ok(());
         };
-        if !self.lost_nodes.is_empty() && !consent.accept_old_writes {
-            let next = "bring that node back; or switch it off, and add --accept-old-writes";
+        if !consent.accept_old_writes {
+            let next = if self.lost_nodes_unknown.is_some() {
+                "run the command on the owner of the quorum disk; or switch off every former node, \
+                 and add --accept-old-writes"
+            } else {
+                "bring that node back; or switch it off, and add --accept-old-writes"
+            };
             let message = format!("nothing was changed: {warning}");
             return Err(Failure::new(Exit::Unsafe, message, next));
         }
