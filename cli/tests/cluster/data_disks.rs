@@ -4,7 +4,7 @@
 use crate::fixtures::data_disks::{is_reserved, lun};
 use crate::fixtures::mount::{LoopDevice, create_files_group, loop_device, unshare_mounts};
 use crate::world::{Target, World, until};
-use quorum_core::resource::internal::Disk;
+use quorum_core::resource::internal::{Disk, Policy};
 use quorum_resources::kinds::internal::{GroupFence, in_parallel};
 use std::time::Instant;
 
@@ -197,4 +197,38 @@ fn a_data_disk_without_aptpl_needs_consent() {
         "online"
     );
     world.run_line("a", "group stop files").done();
+}
+
+/// A group cannot use `iscsi://`, so this checks the finding and the decision, without the driver.
+#[test]
+fn a_data_disk_whose_paths_disagree_is_refused_despite_any_consent() {
+    unshare_mounts();
+    let world = World::cluster(&["a"]);
+    // Two gateways show the same WWID, and each has its own reservations.
+    let [one, other] = [("one", "127.0.0.1:0"), ("other", "127.0.0.2:0")]
+        .map(|(file, address)| Target::serve_with(&world.file(file), address, &["--serial=same"]));
+    let portals = format!("{},{}", one.address(), other.address());
+    let fence = fence(one.disk.replace(one.address(), &portals), "1.7");
+    let gaps = fence.with_initiator("iqn.2026-01.test:a").take(&mut |_| {});
+    let gaps = gaps.unwrap();
+    let [gap] = &gaps[..] else {
+        panic!("{gaps:?}");
+    };
+    assert!(gap.text.contains("could still write"), "{}", gap.text);
+
+    let Some(device) = loop_device(&world) else {
+        return;
+    };
+    let disk = format!("--disk={}:{}", device.0, world.file("srv").display());
+    let line = format!("group create files --format=ext4 --accept-no-aptpl {disk}");
+    let line = format!("{line} --fence={}", lun(&world));
+    world.run_line("a", &line).done();
+    world.run_line("a", "group stop files").done();
+    world.until_stored("a");
+    let replica = std::fs::read(world.file("a/state/database")).unwrap();
+    let replica = quorum::service::store::read(&replica, None).unwrap();
+    let views = replica.database().views();
+    let policy = |lacks_aptpl| Policy::for_defect(views, &views.groups["files"], lacks_aptpl);
+    assert_eq!(policy(true), Policy::Accept);
+    assert_eq!(policy(gap.is_missing_aptpl), Policy::Refuse);
 }
