@@ -6,7 +6,7 @@ pub use crate::log::repair::repair;
 pub use crate::log::test_write::test_write;
 pub use crate::log::verify::{Damage, Part, Rival, Verdict, Verifier, is_mostly_records};
 pub use crate::log::{record_end, record_successor, recreate};
-pub use crate::moving::{MoveError, finish_move, move_log};
+pub use crate::moving::{MoveError, finish_move, move_log, retire_with_claim};
 pub use crate::recover::follow::Follower;
 pub use crate::recover::mark_watch::MarkWatch;
 pub use crate::recover::peek_any;

@@ -102,6 +102,11 @@ pub fn finish_move<S: Storage + ?Sized, T: Storage + ?Sized>(
 
 /// Claims and closes an epoch whose superblocks, one in each bank, say that the log has moved.
 fn retire<S: Storage>(mut log: Recovered<S>, to: LogId, claim: Claim) -> Result<(), MoveError> {
-    log.superblock.inactive = Some(Inactive::Retired { to });
+    retire_with_claim(&mut log, to);
     Ok(log.claim(claim)?.close()?)
+}
+
+/// Makes the next claim of `log` retire it. The claimed log must then be closed.
+pub const fn retire_with_claim<S: Storage>(log: &mut Recovered<S>, to: LogId) {
+    log.superblock.inactive = Some(Inactive::Retired { to });
 }

@@ -30,7 +30,7 @@ use quorum_core::arbitration::Mode;
 use quorum_core::level::Level;
 use quorum_service::membership::founding::internal::profile_in_force;
 use quorum_service::membership::founding::internal::{
-    finish_on_tested_disk, found_with_profile, found_without_aptpl,
+    finish_on_tested_disk, found_with_profile, found_without_aptpl, found_without_barrier,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -233,6 +233,9 @@ impl Args {
             accept_no_barrier: self.accept_no_barrier,
             holds_log: true,
         };
+        if self.accept_no_barrier {
+            found_without_barrier(founding);
+        }
         let mut approved = true;
         for disk in &self.disks {
             self.check_identity(disk, context)?;

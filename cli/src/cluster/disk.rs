@@ -16,8 +16,9 @@ use qctl_toolkit::common::words::quoted;
 use qctl_toolkit::disk::admission::Requirements;
 use quorum::service::founding::LogLabel;
 use quorum::service::node::{Seat, Status};
-use quorum::service::requests::{AcceptNoAptpl, GetCheck, NewDisk, SeeDisk, WantDisk};
+use quorum::service::requests::{AcceptNoAptpl, GetCheck, NewDisk, SeeDisk, SetConfig, WantDisk};
 use quorum_arbiter::internal::setup::WWID_CURE;
+use quorum_core::level::Level;
 use quorum_service::membership::founding::internal::{profile_in_force, profile_of};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -257,6 +258,21 @@ pub(super) fn ensure_visible_to_members(
     ))
 }
 
+/// Stores `--accept-no-barrier`. Below level 7, the cluster asks for it after its upgrade.
+fn record_barrier_consent(terms: &Terms) -> Result<(), Failure> {
+    let known = terms.host.config("cluster")?;
+    let level = known.get("cluster/level").and_then(|one| one.parse().ok());
+    if level.map(Level::new) < Some(Level::SEVEN) {
+        return Ok(());
+    }
+    let entries = [("cluster/accept_no_barrier".to_owned(), "yes".to_owned())].into();
+    let reason = terms.reason.as_deref().unwrap_or("--accept-no-barrier");
+    let changed = terms
+        .host
+        .change(&SetConfig { entries }, reason, terms.wait);
+    changed.map(drop)
+}
+
 /// Tests all the disks, then creates an empty log on each and fills in its byte range. A dry run
 /// only prints the plans.
 pub(super) fn create_empty_logs(
@@ -300,6 +316,9 @@ pub(super) fn create_empty_logs(
     for disk in admitted.into_iter().filter(|disk| disk.lacks_aptpl) {
         let reason = terms.reason.as_deref().unwrap_or("--accept-no-aptpl");
         host.change(&AcceptNoAptpl::new(disk.wwid), reason, terms.wait)?;
+    }
+    if terms.accept_no_barrier {
+        record_barrier_consent(terms)?;
     }
     let label = LogLabel {
         cluster: seat.name,

@@ -21,7 +21,8 @@ use quorum::service::requests::{GiveUpDisks, GoAlone, ReturnToCluster};
 use quorum_core::arbitration::Mode;
 use quorum_core::ids::Position;
 use quorum_service::membership::founding::internal::{
-    record_excluded, recover_without_aptpl, recovered_cluster, running_peer,
+    record_excluded, recover_without_aptpl, recover_without_barrier, recovered_cluster,
+    running_peer,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -167,6 +168,9 @@ impl Args {
         context: &mut Context,
     ) -> Result<bool, Failure> {
         const VERB: &str = "cluster recover";
+        if self.accept_no_barrier {
+            recover_without_barrier(recovery);
+        }
         let cluster = recovered_cluster(recovery);
         let set = cluster.disks.iter().flat_map(|set| &set.present);
         let mut wwids = cluster.disk.iter().chain(set.map(|place| &place.wwid));

@@ -20,6 +20,9 @@ promise_s is how many seconds groups keep running if the quorum disk pauses
 while a node is off: 0 to 600, by default 60. If that node later takes the disk
 without the others, it waits that much longer before it starts any group.
 
+accept_no_barrier=yes accepts quorum disks with neither a LUN reset nor PREEMPT
+AND ABORT, on which a lost node's queued write can damage the log.
+
 profile is the set of times: fast, default, medium or classic. A slower one
 tolerates a slower disk, and fails over later. The change needs every node, but
 no owner. Groups keep running, but for a minute or two none can start or move.

@@ -3,7 +3,8 @@
 use crate::fixtures::admission::{
     ACCEPT, ANY_PORT, create_line, serve_without_aptpl, wait_for_owner, words,
 };
-use crate::world::{Target, World};
+use crate::fixtures::path_health::until_healthy;
+use crate::world::{Target, World, until};
 
 #[test]
 fn a_cluster_without_aptpl_survives_a_power_loss_and_fails_over() {
@@ -48,4 +49,62 @@ fn a_disk_with_neither_abort_nor_reset_needs_consent() {
     refuses(&add);
     let accepted = format!("{add} --accept-no-barrier");
     world.run("a", &words(&accepted)).done();
+    assert!(accepts_no_barrier(&world));
+}
+
+fn accepts_no_barrier(world: &World) -> bool {
+    let values = world.run_line("a", "config export").document.to_string();
+    values.contains("accept_no_barrier = true")
+}
+
+/// Creates a cluster of `a` and `b` that has not stored its consent, and hands the disk to `b`.
+fn hand_over_without_consent(world: &World, disk: &Target) {
+    let create = format!("{} --accept-no-barrier", create_line(world, &[&disk.disk]));
+    world.run("a", &words(&create)).done();
+    assert!(accepts_no_barrier(world));
+    world.join("b", "b", &world.invite("a", &[])).done();
+    world
+        .run_line("a", "cluster set accept_no_barrier=no")
+        .done();
+    world.run_line("a", "node leave").done();
+    wait_for_owner(world, "b");
+    world.run_line("a", "cluster start").done();
+}
+
+#[test]
+fn a_stored_cluster_without_a_barrier_is_degraded_until_that_is_accepted() {
+    let world = World::new();
+    let disk = Target::serve_with(&world.file("q"), ANY_PORT, &["--behaviour=no-barrier"]);
+    hand_over_without_consent(&world, &disk);
+    let until_reported = |host| {
+        until("the missing barrier", || {
+            let status = world.run_line(host, "status");
+            let is_named = status
+                .document
+                .to_string()
+                .contains("accept_no_barrier=yes");
+            (is_named && status.code == 36).then_some(())
+        });
+    };
+    until_reported("a");
+    let note = world.file("b/state/disks-without-barrier");
+    until("the note", || note.exists().then_some(()));
+    world.kill_host("a");
+    world.kill_host("b");
+    world.run_line("b", "cluster start").done();
+    until_reported("b");
+
+    world.run_line("a", "cluster start").done();
+    world
+        .run_line("a", "cluster set accept_no_barrier=yes")
+        .done();
+    until_healthy(&world);
+}
+
+#[test]
+fn a_disk_that_only_lacks_the_reset_needs_no_consent() {
+    let world = World::new();
+    let disk = Target::serve_with(&world.file("q"), ANY_PORT, &["--behaviour=no-reset"]);
+    hand_over_without_consent(&world, &disk);
+    until_healthy(&world);
 }

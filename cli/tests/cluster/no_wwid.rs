@@ -119,3 +119,31 @@ fn the_check_tests_a_disk_without_a_wwid_only_against_itself() {
     let refusal = points.find(|point| point["name"] == "stranger-refused");
     assert_eq!(refusal.unwrap()["answer"], "passed", "{checked}");
 }
+
+#[test]
+fn a_copy_is_still_known_after_a_restart() {
+    let world = World::new();
+    let disk = serve_unnamed(&world, "q");
+    create_on(&world, &disk);
+    let refresh = || std::fs::copy(world.file("q"), world.file("copy")).unwrap();
+    refresh();
+    let copy = serve_unnamed(&world, "copy");
+    join_on(&world, &copy);
+    until_reported(&world, "seems to be a copy");
+    let note = world.file("b/state/disk-copies");
+    until("the note", || note.exists().then_some(()));
+    world.kill_host("b");
+    world.kill_host("a");
+    refresh();
+    let _service = world.serve("b");
+    until("the service", || {
+        let status = world.run_line("b", "status").document;
+        status["role"].is_string().then_some(())
+    });
+    world.wait_for_event(
+        "b",
+        "the owner's reservation. Attach the original; if that is gone",
+    );
+    let shown = world.run("b", &["disk", "show", &copy.disk]).done();
+    assert_eq!(shown["state"]["generation"], 0, "{shown}");
+}

@@ -40,6 +40,11 @@ const KEY_DESCRIPTIONS: &[(&str, &str, &str)] = &[
         "60",
     ),
     (
+        "cluster/accept_no_barrier",
+        "whether a quorum disk may [lack a barrier](../operate/quorum-disks.md#a-disk-without-a-barrier)",
+        "`false`",
+    ),
+    (
         "cluster/tolerate_s",
         "how long groups [wait for a silent node](../operate/restarts.md#tolerating-a-silent-node)",
         "0",

@@ -1,4 +1,4 @@
-//! Checks the settings `promise_s` of the cluster and `disk` of a node.
+//! Checks the settings `promise_s` and `accept_no_barrier` of the cluster and `disk` of a node.
 
 use super::code;
 use super::validator::{Validated, Validator, refuse};
@@ -10,6 +10,11 @@ impl Validator<'_> {
         let before = self.views();
         if after.cluster.promise_s != before.cluster.promise_s {
             after.cluster.require_level(Level::THREE, "promise_s")?;
+        }
+        if after.cluster.accepts_no_barrier && !before.cluster.accepts_no_barrier {
+            after
+                .cluster
+                .require_level(Level::SEVEN, "accept_no_barrier")?;
         }
         for node in after.nodes.values().filter(|node| !node.has_disk) {
             let name = &node.name;

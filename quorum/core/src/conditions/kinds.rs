@@ -125,6 +125,8 @@ kinds! {
             "The owner's terms do not keep ending."
         SharedInitiator "shared-initiator" Takeover Degraded
             "No two nodes share an initiator name or NVMe host ID."
+        NoBarrier "no-barrier" Takeover Degraded
+            "No takeover has met a quorum disk that lacks a barrier, unless that is accepted."
         DiskUnusable "disk-unusable" Takeover Degraded
             "The responding node can use the quorum disk."
         LogDamaged "log-damaged" Takeover Degraded

@@ -98,6 +98,14 @@ pub fn history(
     parts.collect()
 }
 
+/// Returns whether `log` continues a history from before the last recovery that `since` records. An
+/// empty log does not, because it may have been created for the cluster's next disk.
+#[must_use]
+pub fn predates(log: &Database, since: DiskSince) -> bool {
+    log.position() != Position::START
+        && log.views().cluster.disk_since.recovered_ms < since.recovered_ms
+}
+
 /// Splits the effects into batches that each fit into a transaction.
 fn into_batches(effects: Vec<Effect>) -> Vec<Vec<Effect>> {
     let (mut parts, mut bytes) = (vec![Vec::new()], 0);

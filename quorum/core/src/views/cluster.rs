@@ -29,6 +29,8 @@ pub struct Cluster {
     pub disks: Option<DiskSet>,
     /// The WWIDs of the quorum disks that may be used although they lack APTPL.
     pub no_aptpl_disks: Vec<String>,
+    /// Whether the operator accepts quorum disks with neither a LUN reset nor PREEMPT AND ABORT.
+    pub accepts_no_barrier: bool,
     /// The format and protocol level that all nodes support.
     pub level: u32,
     /// Whether an operator has stopped the cluster. The groups keep their desired state but do not
@@ -203,6 +205,14 @@ impl DiskSince {
 }
 
 impl Cluster {
+    /// Returns whether `wwid` is a quorum disk, a spare, or requested as either.
+    #[must_use]
+    pub fn uses_disk(&self, wwid: &str) -> bool {
+        let of_set = self.disks.iter().flat_map(DiskSet::all);
+        let mut places = of_set.chain(&self.next_disk);
+        self.disk.as_deref() == Some(wwid) || places.any(|place| place.wwid == wwid)
+    }
+
     /// Returns whether the disks that `has_disk` accepts are enough to own the cluster.
     pub(crate) fn forms_quorum(&self, has_disk: impl Fn(&str) -> bool) -> bool {
         match &self.disks {
@@ -274,6 +284,7 @@ impl Cluster {
             disk: first.map(|disk| disk.wwid.clone()).or(read.text("disk")?),
             disks,
             no_aptpl_disks: read.list("no_aptpl_disks")?,
+            accepts_no_barrier: read.flag("accept_no_barrier")?,
             level: read.number("level", 1)?,
             promise_s: read.optional_number("promise_s")?,
             patience: Patience::read(&read)?,

@@ -12,15 +12,19 @@
 //! | `seat_writer` | writes the seat in the background |
 //! | `release` | releases every disk when the cluster is destroyed |
 //! | `obstacles` | what keeps this node from taking or keeping a disk |
+//! | `barriers` | finds the disks that cannot end a lost owner's writes |
+//! | `former` | retires the logs on the disks that a recovery has left |
 //! | `reports` | events for the journal |
 //! | `set` | describes a set of disks for `status`, `plan` and `cluster check` |
 //! | `standby` | a member's session with a disk, in which it rehearses a takeover |
 //! | `without_disk` | runs without the disk, on an operator's confirmation |
 //! | `giving_up` | gets every node's agreement before a lost majority is given up |
 
+mod barriers;
 pub mod driver;
 mod feeder;
 mod finder;
+pub(crate) mod former;
 mod giving_up;
 pub(crate) mod hosting;
 mod last_set;
@@ -43,6 +47,7 @@ pub(crate) use set::{
     shared_failure_domains, unresponsive_disks, with_damage, wwid_of,
 };
 
+use crate::base::disk_notes::{self, DiskNotes};
 use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, Event, EventSender, clock, event_text};
 use crate::disks::driver as disk;
@@ -61,7 +66,6 @@ use quorum_net::seat::Seat;
 use reports::Reports;
 use seat_writer::SeatWriter;
 use slots::OpenSlot;
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
@@ -80,8 +84,10 @@ pub(crate) struct Disks {
     last_set: Option<LastSet>,
     pub(crate) seat_writer: SeatWriter,
     pinned: pinning::PinnedWwid,
-    /// Whether this node, as a member, has last found its disk to be a copy of the quorum disk.
-    is_copy: Cell<bool>,
+    /// The names under which this node, as a member, has found a copy of the quorum disk.
+    copies: DiskNotes,
+    barriers: barriers::Barriers,
+    former: former::FormerDisks,
     reports: Reports,
     obstacles: obstacles::Obstacles,
     outage: DiskOutage,
@@ -117,7 +123,9 @@ impl Disks {
             last_set,
             seat_writer: SeatWriter::default(),
             pinned: pinning::PinnedWwid::read(&own.state_dir),
-            is_copy: Cell::default(),
+            copies: DiskNotes::read(&own.state_dir, disk_notes::COPIES),
+            barriers: barriers::Barriers::read(&own.state_dir),
+            former: former::FormerDisks::read(&own.state_dir),
             reports: Reports::default(),
             obstacles: obstacles::Obstacles::default(),
             outage: DiskOutage::default(),
@@ -274,6 +282,7 @@ impl Disks {
         let is_routine = matches!(news, SlotEvent::Log(_, LogUpdate::Durable(_)));
         cx.changed |= Topics::DISKS.only_if(!is_routine);
         self.note_obstacle(cx, slot, &news);
+        self.note_barrier(slot, &news);
         if let Some(one) = self.slots.get_mut(&slot) {
             if let SlotEvent::Log(_, LogUpdate::Opened { incarnation, .. }) = &news {
                 one.contender.claimed(*incarnation);
@@ -375,6 +384,8 @@ impl Part for Disks {
         self.ensure_quorum_disk_probe(cx, wait);
         self.pin_open_disk(cx);
         self.report_obstacles(cx, wait);
+        self.report_missing_barriers(cx);
+        self.retire_former_disks(cx, wait);
         wait.on(Topics::DISKS | Topics::DATABASE | Topics::STANDING);
     }
 }

@@ -35,7 +35,7 @@ impl PinnedWwid {
 
 impl Disks {
     /// Notes that `name` has led to the disk `wwid` on this host.
-    pub(crate) fn on_disk_seen(&self, cx: &Context, name: &str, wwid: &str) {
+    fn on_disk_seen(&self, cx: &Context, name: &str, wwid: &str) {
         let is_own = name == cx.seat.disk && recorded_wwid(cx) == Some(wwid);
         if !is_own || self.is_released || self.pinned.is(wwid) {
             return;
@@ -49,14 +49,25 @@ impl Disks {
         }
     }
 
-    /// Notes the lasting failure of a member's probe of its disk, or that there is none.
-    pub(crate) fn on_probe_result(&self, failure: Option<&str>) {
-        self.is_copy.set(failure.is_some_and(shows_a_copy));
+    /// Notes the lasting failure of a member's probe of its disk.
+    pub(crate) fn on_probe_failed(&self, cx: &Context, why: &str) {
+        if shows_a_copy(why) {
+            self.copies.set(&cx.seat.disk, true);
+        }
+    }
+
+    /// Notes that a member's probe has found the quorum disk itself under `name`.
+    pub(crate) fn on_probe_passed(&self, cx: &Context, name: &str, wwid: &str) {
+        self.copies.set(name, false);
+        self.on_disk_seen(cx, name, wwid);
     }
 
     /// Notes the disks that the arbiters have opened.
     pub(super) fn pin_open_disk(&self, cx: &Context) {
         for one in self.slots.values() {
+            if one.ownership.is_some() {
+                self.copies.set(&one.name, false);
+            }
             if let Some(wwid) = one.contender.wwid() {
                 self.on_disk_seen(cx, &one.name, &wwid);
             }
@@ -81,7 +92,7 @@ impl Disks {
         slot.contender.recognise_by(DiskRecord {
             name,
             position,
-            is_copy: self.is_copy.get(),
+            is_copy: self.copies.has(&slot.name),
         });
     }
 }

@@ -89,6 +89,9 @@ impl Builder {
             let wwid = disk.identity.wwid.as_ref().unwrap_or(&disk.name);
             found_without_aptpl(&mut new, wwid.clone()).map_err(Error::founding)?;
         }
+        if self.accepted.no_barrier {
+            founding::internal::found_without_barrier(&mut new);
+        }
         let log = founding::prepare_disk(disk, new.label(), Overwrite::Nothing, &mut |_, _| {});
         new.finish(&log.map_err(unusable)?)
             .map_err(Error::founding)?;

@@ -67,8 +67,8 @@ impl StandbyProbes {
             probe.collect(cx, disks, &place, pause);
             probe.start_if_due(cx, disks, &place, wait);
             let failure = probe.lasting_failure(wait);
-            disks.on_probe_result(failure.as_deref());
             if let Some(why) = failure {
+                disks.on_probe_failed(cx, &why);
                 findings.gaps.insert(Gap::Disk(place.wwid.clone()), why);
             } else if let Some(doubt) = Doubt::of_member(&probe.rehearsal, now()) {
                 doubt.add_to(findings, &place.wwid);
@@ -110,7 +110,7 @@ impl DiskProbe {
         match result {
             Ok((name, pass)) => {
                 if !is_hosted {
-                    disks.on_disk_seen(cx, &name, &place.wwid);
+                    disks.on_probe_passed(cx, &name, &place.wwid);
                 }
                 self.failure = None;
                 let set = cx.node.views().cluster.disks.as_ref();

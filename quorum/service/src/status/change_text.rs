@@ -144,7 +144,7 @@ impl Changes<'_> {
     }
 
     fn describe_cluster(&self) -> String {
-        let settings = ["promise_s", "tolerate_s", "retry"].into_iter();
+        let settings = ["promise_s", "tolerate_s", "retry", "accept_no_barrier"].into_iter();
         let settings =
             settings.filter_map(|name| Some(format!("{name}={}", self.new_value_of(name)?)));
         let settings = Vec::from_iter(settings);

@@ -17,6 +17,7 @@ mod aptpl_consent;
 mod contender;
 pub(crate) mod recognition;
 mod rehearsal;
+pub(crate) mod retirement;
 mod writer;
 
 pub(crate) use contender::ChangeTimer;

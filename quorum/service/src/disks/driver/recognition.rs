@@ -74,7 +74,8 @@ impl DiskRecord {
         check_log_name(&seat.disk, lun, &seat.log_name(), seat.mode)?;
         // The original still has the reservation of the lost owner.
         if self.is_copy && is_unreserved(disk)? {
-            return Err(copy(&seat.disk, UNRESERVED));
+            let copy = copy(&seat.disk, UNRESERVED);
+            return Err(format!("{copy}; if that is gone: qctl cluster recover"));
         }
         // For a copy with another WWID, see `pinning`. A new log is empty until its first claim.
         let may_be_copy = self.name.as_deref().is_some_and(|name| !is_wwid(name));

@@ -30,6 +30,7 @@ pub struct Founding {
     level: Level,
     /// The WWIDs of the disks that are accepted although they lack APTPL.
     no_aptpl_disks: Vec<String>,
+    pub(super) accepts_no_barrier: bool,
 }
 
 impl Founding {
@@ -70,6 +71,7 @@ impl Founding {
             fingerprint: identity.fingerprint().to_string(),
             level: Level::NEWEST,
             no_aptpl_disks: Vec::new(),
+            accepts_no_barrier: false,
         };
         founding.first_transaction("unknown", Vec::new())?;
         Ok(founding)
@@ -171,6 +173,7 @@ impl Founding {
             effects.extend(validated.map_err(|refusal| FoundingError::Invalid(refusal.text))?);
         }
         effects.extend(log_range);
+        effects.extend(super::barrier_consent(self.level).filter(|_| self.accepts_no_barrier));
         let id = self.label.id;
         Ok(Transaction {
             cluster: id,

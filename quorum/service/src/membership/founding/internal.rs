@@ -54,6 +54,16 @@ pub fn recover_without_aptpl(recovery: &mut Recovery, wwid: String) -> Result<()
     recovery.accept_no_aptpl(wwid)
 }
 
+/// Records in the new cluster that its disks may lack a barrier.
+pub const fn found_without_barrier(founding: &mut Founding) {
+    founding.accepts_no_barrier = true;
+}
+
+/// Records in the recovered cluster that its disks may lack a barrier.
+pub fn recover_without_barrier(recovery: &mut Recovery) {
+    recovery.accept_no_barrier();
+}
+
 /// Records that the recovery goes without `nodes`, so that this machine does not advise starting
 /// them.
 ///

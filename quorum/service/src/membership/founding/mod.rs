@@ -40,6 +40,8 @@ use super::joining::Admission;
 use crate::base::store::Store;
 use quorum_arbiter::host::node_files::Places;
 use quorum_core::database::{Database, Transaction};
+use quorum_core::database::{Effect, Key};
+use quorum_core::level::Level;
 use quorum_core::update::Record;
 use quorum_net::comms::JoinError;
 use quorum_net::identity::IdentityError;
@@ -187,6 +189,14 @@ fn begin_history(places: &Places, transactions: &[Transaction], seat: &Seat) -> 
     }
     store.store_records(&records, &database)?;
     seat.write(&places.state)
+}
+
+/// Returns the value that accepts disks without a barrier, if a cluster at `level` can store it.
+fn barrier_consent(level: Level) -> Option<Effect> {
+    let key = Key::of(&["cluster", "accept_no_barrier"])
+        .into_iter()
+        .next()?;
+    (level >= Level::SEVEN).then(|| Effect::Set(key, true.into()))
 }
 
 fn now_ms() -> u64 {

@@ -5,9 +5,11 @@
 //! replicas aside and adopt the new history.
 
 use super::{DiskError, FoundingError, LogLabel, LogOnDisk, Overwrite, begin_history, now_ms};
+use crate::base::disk_notes::{self, DiskNotes};
 use crate::base::excluded::Excluded;
 use crate::base::store;
 use crate::base::store::Store;
+use crate::disks::former;
 use crate::membership::links::listed_peers;
 use quorum_api::admin::AdminClient;
 use quorum_api::requests::GetStatus;
@@ -17,12 +19,14 @@ use quorum_core::database::limits::STANDARD_LOG_BYTES;
 use quorum_core::database::{Database, Effect};
 use quorum_core::disks::recovery::history;
 use quorum_core::ids::{ClusterId, Position};
+use quorum_core::level::Level;
 use quorum_core::placement::internal::Facts;
 use quorum_core::views::{Cluster, DiskPlace};
 use quorum_net::comms::find_running_peer;
 use quorum_net::identity::Identity;
 use quorum_net::seat::{Seat, profile_of};
 use scsi::disk::Disk;
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -145,8 +149,14 @@ impl Recovery {
     pub(super) fn accept_no_aptpl(&mut self, wwid: String) -> Result<(), FoundingError> {
         let change = Change::from(Verb::AcceptNoAptpl { wwid });
         let validated = Facts::default().validate(&change, &self.replica, self.position);
-        self.changes = validated.map_err(|refusal| FoundingError::Invalid(refusal.text))?;
+        let effects = validated.map_err(|refusal| FoundingError::Invalid(refusal.text))?;
+        self.changes.extend(effects);
         Ok(())
+    }
+
+    pub(super) fn accept_no_barrier(&mut self) {
+        let level = Level::new(self.cluster().level);
+        self.changes.extend(super::barrier_consent(level));
     }
 
     /// Returns the label that [`prepare_disk`](super::prepare_disk) writes into the new log.
@@ -232,6 +242,11 @@ impl Recovery {
             .map(|(key, value)| Effect::Set(key.clone(), value.clone()));
         let node = self.seat.number();
         let transactions = history(&self.replica, values.collect(), node, &place, now_ms());
+        let state = &self.places.state;
+        former::record(state, &self.seat, self.cluster(), &place)
+            // Whatever this machine has found under the disk's name is the original now.
+            .and_then(|()| DiskNotes::read(state, disk_notes::COPIES).replace(BTreeSet::new()))
+            .map_err(FoundingError::from_state_io_error(&self.places))?;
         let seat = Seat {
             disk: log.disk.clone(),
             log_bytes: log.bytes,

@@ -11,12 +11,13 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 /// The keys outside any table.
-const TOP_LEVEL_KEYS: [&str; 7] = [
+const TOP_LEVEL_KEYS: [&str; 8] = [
     "cluster",
     "prune",
     "promise_s",
     "tolerate_s",
     "retry",
+    "accept_no_barrier",
     "secrets",
     "apps",
 ];

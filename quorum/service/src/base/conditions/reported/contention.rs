@@ -35,6 +35,10 @@ pub(crate) enum Fault {
         peer: String,
         initiator: String,
     },
+    /// The node has taken this disk from another, and could neither abort nor reset.
+    NoBarrier {
+        disk: String,
+    },
 }
 
 impl Fault {
@@ -45,6 +49,7 @@ impl Fault {
             Self::IsTwin => Kind::Withdrawn,
             Self::HasTwin | Self::PeerHasTwin { .. } => Kind::DuplicateNode,
             Self::SharedInitiator { .. } => Kind::SharedInitiator,
+            Self::NoBarrier { .. } => Kind::NoBarrier,
         }
     }
 }
@@ -72,6 +77,10 @@ impl Describe for Fault {
             Self::SharedInitiator { peer, initiator } => format!(
                 "{node} and {peer} share the initiator {initiator}, so a disk cannot tell them apart"
             ),
+            Self::NoBarrier { disk } => format!(
+                "the quorum disk {disk} gives {node} neither a LUN reset nor PREEMPT AND ABORT, so \
+                 a lost owner's queued write can damage the log"
+            ),
         }
     }
 
@@ -96,6 +105,10 @@ impl Describe for Fault {
             Self::SharedInitiator { .. } => {
                 String::from("give one of them its own initiator name or NVMe host ID")
             }
+            Self::NoBarrier { .. } => String::from(
+                "replace the disk with `qctl cluster disk`, or accept that: qctl cluster set \
+                 accept_no_barrier=yes",
+            ),
         }
     }
 

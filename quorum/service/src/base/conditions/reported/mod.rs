@@ -30,6 +30,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 pub(crate) enum Reporter {
     QuorumDisks,
     Contention,
+    Barriers,
     OldWrites,
     Twins,
     Initiators,
