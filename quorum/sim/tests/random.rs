@@ -117,6 +117,10 @@ const REGRESSION_SEEDS: &[(u64, &str)] = &[
         149_984_754_623_591,
         "after a pause, a challenger's four keys used up the reads of the owner's last round",
     ),
+    (
+        242_775_034_932_904,
+        "the checker demanded that a disk refuse a lost write whose nexus a twin had registered",
+    ),
 ];
 
 #[test]

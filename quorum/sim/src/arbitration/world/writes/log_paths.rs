@@ -3,9 +3,10 @@
 //!
 //! Checked property: once its owner has opened the log again, a lost write never lands. The
 //! exceptions are those for the writes of a deposed owner: the disk had no holder or had forgotten
-//! its registrations, a late REGISTER admitted the write, or the disk is hostile.
+//! its registrations, a late REGISTER or another machine on the same nexus admitted the write, or
+//! the disk is hostile.
 
-use super::{Property, QuorumLog, World, Write};
+use super::{Excuse, Property, QuorumLog, World, Write};
 use quorum_core::arbitration::PathId;
 use quorum_core::arbitration::internal::{Message, PathReport};
 
@@ -52,7 +53,10 @@ impl World {
         if !write.is_overtaken {
             return;
         }
-        if !is_excused {
+        if !is_excused && self.is_let_in_by_another(write) {
+            // The fenced path has no key, so nothing on it tells a twin that the nexus is in use.
+            self.counts.count_excuse(Excuse::SharedNexus);
+        } else if !is_excused {
             let what = format!(
                 "a lost write of n{} landed after its log had continued",
                 write.node

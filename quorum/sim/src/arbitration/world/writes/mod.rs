@@ -272,10 +272,15 @@ impl World {
         }
     }
 
+    /// Returns whether another machine made the latest registration of this write's nexus.
+    fn is_let_in_by_another(&self, write: &Write) -> bool {
+        let registrant = self.writes.registered_by.get(&write.nexus);
+        registrant.is_some_and(|machine| *machine != write.node)
+    }
+
     fn check_landed(&mut self, token: u64, write: &Write) -> Landed {
         let is_excused = self.checkers.deposed_writes.is_excused(token);
-        let registrant = self.writes.registered_by.get(&write.nexus);
-        let is_let_in_by_another = registrant.is_some_and(|machine| *machine != write.node);
+        let is_let_in_by_another = self.is_let_in_by_another(write);
         let landed = match self.checkers.deposed_writes.landed(token) {
             Ok(landed) => {
                 match landed {
