@@ -68,7 +68,7 @@ fn a_former_disk_that_has_another_use_is_left_alone() {
     let world = World::cluster(&["a"]);
     world.until_stored("a");
     world.kill_host("a");
-    let clear = "--unregistered --holder-times default --yes";
+    let clear = "--unregistered --holder-times default --accept-unconfirmed-times --yes";
     let clear = format!("disk pr clear {} {clear}", world.disk);
     world.run_line("c", &clear).done();
     world.create("c", "beta").done();
