@@ -22,7 +22,8 @@ node_processes() {
     [ "$(readlink "/proc/$process/exe")" != "$folder/qctl" ] || echo "$process"
   done
 }
-signal() { echo "$processes" | xargs kill -s "$1"; }
+# A short-lived helper may have ended since the list was made.
+signal() { for process in $processes; do kill -s "$1" "$process" || [ ! -e "/proc/$process" ]; done; }
 
 ln -sf "$folder/qctl" /usr/bin/qctl
 cp "$folder"/*.service /etc/systemd/system/

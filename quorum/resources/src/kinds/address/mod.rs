@@ -222,6 +222,8 @@ impl Address {
         };
         let brought = probe_and_add(interface, address, within, &self.silent, report, add);
         if brought.is_err() && self.note.stage() == Some(Stage::Applied) {
+            // An earlier start or restore may have added it, and no later stop would remove it.
+            remove(address, Network::is_single)?;
             self.note.put(Stage::Inspecting, "")?;
         }
         let (wire, lost) = brought?;

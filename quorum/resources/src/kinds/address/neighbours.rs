@@ -82,7 +82,9 @@ impl NeighbourSocket {
                 }
                 let timeout = Some(left.max(Duration::from_millis(1)));
                 self.socket.set_read_timeout(timeout)?;
-                if let Some(Some(claim)) = self.receive()? {
+                if let Some(Some(claim)) = self.receive()?
+                    && !is_of_this_host(claim.mac)
+                {
                     return Ok(Some(claim.mac));
                 }
             }
@@ -187,4 +189,10 @@ impl AsFd for NeighbourSocket {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }
+}
+
+/// Returns whether `mac` belongs to an interface of this host. By default, Linux replies for each of
+/// its addresses on every interface, so a second one in the same network answers our own probe.
+fn is_of_this_host(mac: Mac) -> bool {
+    Interface::all().is_ok_and(|all| all.iter().any(|one| one.mac() == Some(mac)))
 }
