@@ -15,7 +15,6 @@
 //! | [`sim`] | runs the state machines on a virtual clock |
 //! | [`pacemaker`] | imports a Pacemaker configuration |
 //! | [`command_line`], [`schema`] | adds these commands and their schemas to the toolkit's |
-//! | [`compat`] | facts that released types and older services give only as text |
 
 #![cfg(feature = "cluster")]
 
@@ -26,7 +25,6 @@ mod bench;
 mod client;
 mod cluster;
 mod command_line;
-mod compat;
 mod config;
 mod console;
 mod demo;
@@ -50,13 +48,13 @@ use qctl_toolkit::command_line::{parse, print_error};
 use qctl_toolkit::common::exit::Failure;
 use qctl_toolkit::common::output::{Colour, Output};
 use qctl_toolkit::pacemaker::expand_agent_link;
-use quorum_arbiter::internal::process_name;
+use quorum_arbiter::process::process_name;
 use quorum_service::roles::Role;
 use std::process::ExitCode;
 
-/// What the fuzz targets need. This module is not part of the supported API.
+/// What the fuzz targets need.
 #[doc(hidden)]
-pub mod internal {
+pub mod fuzzing {
     pub use crate::pacemaker::import::import_without_host;
 }
 
@@ -71,9 +69,9 @@ pub fn run() -> ExitCode {
     }
     process_name::restore_for_command();
     // Agents and tools are child processes, whose status an inherited SIG_IGN would discard.
-    let _cannot_fail = quorum::keeper::default_sigchld();
+    let _cannot_fail = quorum_arbiter::keeper::default_sigchld();
     if let Some(commit) = qctl_toolkit::version::COMMIT {
-        quorum::service::version::set_commit(commit);
+        quorum_net::version::set_commit(commit);
     }
     let cli = match parse::<Full>(&arguments) {
         Ok(cli) => cli,

@@ -3,8 +3,8 @@
 use crate::client::host::Host;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use quorum::keeper::Cgroup;
-use quorum_arbiter::internal::process_name::own_program;
+use quorum_arbiter::keeper::Cgroup;
+use quorum_arbiter::process::process_name::own_program;
 use serde::de::DeserializeOwned;
 use serde_json::{Deserializer, Value};
 use std::io::{self, Write};

@@ -12,14 +12,14 @@ use qctl_toolkit::common::exit::Failure;
 use qctl_toolkit::common::report::Merged;
 use qctl_toolkit::common::schema::{document_schema, fallible_document_schema, inlined_schema};
 use qctl_toolkit::schema::{MoreSchemas, SchemaGenerator};
-use quorum::service::hosted::witness::WitnessStatus;
 use quorum_api::constraints::POSITION_PATTERN;
 use quorum_api::{documents, requests};
+use quorum_service::membership::witness::WitnessStatus;
 use schemars::{Schema, json_schema};
 use serde_json::Value;
 
 const SCHEMAS: &[(&str, SchemaGenerator)] = &[
-    ("cluster-access", document_schema::<requests::AccessDetails>),
+    ("cluster-access", document_schema::<requests::Access>),
     (
         "cluster-alert-test",
         document_schema::<alert::TestsDocument<'_>>,

@@ -8,10 +8,14 @@ mod disk;
 #[path = "common/folder.rs"]
 mod folder;
 mod iscsi;
+#[cfg(feature = "cluster")]
 mod keeper;
 #[path = "common/lateness.rs"]
 mod lateness;
 mod log;
+#[path = "common/processes.rs"]
+mod processes;
+#[cfg(feature = "cluster")]
 mod reference;
 #[path = "common/running.rs"]
 mod running;

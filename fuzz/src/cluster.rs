@@ -4,10 +4,10 @@
 //! input.
 
 use data_encoding::BASE64URL_NOPAD;
-use quorum::service::invite::Token;
-use quorum::service::store;
 use quorum_core::database::Database;
 use quorum_core::membership::{Datagram, Packet};
+use quorum_net::invite::Token;
+use quorum_service::base::store;
 
 /// Fuzzes the parser for heartbeats, lease grants and lease promises.
 pub fn cluster_datagram(data: &[u8]) -> bool {

@@ -1,6 +1,6 @@
 //! Harnesses for the files that describe a cluster: our own, and Pacemaker's.
 
-use quorum::service::configuration::{Configuration, OfflineCluster};
+use quorum_service::requests::configuration::{Configuration, OfflineCluster};
 
 /// Fuzzes the configuration file. The export of an accepted file must be accepted too, and must
 /// export to the same text.
@@ -27,7 +27,7 @@ pub fn configuration_file(data: &[u8]) -> bool {
 /// Fuzzes the import of a CIB. Its result must be a valid configuration file.
 pub fn pacemaker_import(data: &[u8]) -> bool {
     let text = str::from_utf8(data).ok();
-    let file = text.and_then(qctl::internal::import_without_host);
+    let file = text.and_then(qctl::fuzzing::import_without_host);
     file.as_deref().map(read_own).is_some()
 }
 

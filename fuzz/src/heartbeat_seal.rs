@@ -7,7 +7,7 @@
 //!
 //! The harness has the sender's key, because the receiver would otherwise reject every input.
 
-use quorum_net::comms::internal::{Seal, is_sealed, session_of};
+use quorum_net::comms::fuzzing::{Seal, is_sealed, session_of};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use std::collections::BTreeSet;
 

@@ -4,7 +4,7 @@ use qlog::Recovered;
 use qlog::storage::MemoryStorage;
 use quorum_core::database::Database;
 use quorum_net::hosted::DiskName;
-use quorum_net::hosted::internal::{open_summary, reencode_reply, reencode_request};
+use quorum_net::hosted::fuzzing::{open_summary, reencode_reply, reencode_request};
 
 /// The most data that a reply may expand to: the largest frame.
 const DATA_BYTES_MAX: usize = 258 << 10;

@@ -11,7 +11,7 @@ use quorum_core::placement::Clock;
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::update::DatabaseReplica;
 use quorum_core::{Instant, alarms, history, wire};
-use quorum_service::runtime::internal::{PEER_DOCUMENTS, Reencode};
+use quorum_service::runtime::fuzzing::{PEER_DOCUMENTS, Reencode};
 
 const NOW: Now = Now {
     at: Instant::ZERO,
@@ -42,7 +42,7 @@ pub fn node_message(data: &[u8]) -> bool {
     let mut node = new_node();
     node.message(NOW, PEER, message);
     node.tick(NOW);
-    assert!(node.copy().database().is_sound());
+    assert!(node.replica().database().is_sound());
     true
 }
 
@@ -51,7 +51,7 @@ pub fn node_message(data: &[u8]) -> bool {
 pub fn node_question(data: &[u8]) -> bool {
     let cbor: [Reencode; 3] = [
         reencode_cbor::<alarms::Ledger>,
-        reencode_cbor::<alarms::internal::Record>,
+        reencode_cbor::<alarms::Record>,
         reencode_cbor::<history::Snapshot>,
     ];
     let mut accepted = false;
@@ -100,10 +100,10 @@ fn new_node() -> Node {
         cluster,
         me: NodeNumber(1),
         fingerprint: String::new(),
-        life: Incarnation(1),
+        incarnation: Incarnation(1),
         times: ClusterTimes::of(Profile::Default, Mode::Persistent),
         by_signals: false,
-        copy: DatabaseReplica::new(database),
+        replica: DatabaseReplica::new(database),
         known: Vec::new(),
         belongs: true,
     };

@@ -1,7 +1,7 @@
 //! A small cluster in memory, against which harnesses validate the changes that they have parsed.
 
-use quorum::service::configuration::{Configuration, OfflineCluster};
 use quorum_core::change::{NewResource, Setting, Verb};
+use quorum_service::requests::configuration::{Configuration, OfflineCluster};
 use std::sync::LazyLock;
 
 const FILE: &str = r#"

@@ -4,11 +4,10 @@
 //! line, and the body. The framing of real requests is the job of `hyper`.
 
 use crate::sample_cluster::try_change;
-use quorum::service::admin::{Ask, Verb};
-use quorum_api::requests::internal::{Kind, Visitor};
-use quorum_api::requests::{Request, Terms};
-use quorum_service::http::internal::parse_request;
-use quorum_service::runtime::internal::requested_change;
+use quorum_api::requests::{Kind, Request, Terms, Visitor};
+use quorum_service::http::fuzzing::parse_request;
+use quorum_service::http::{Ask, Verb};
+use quorum_service::runtime::fuzzing::requested_change;
 
 /// Fuzzes the routes and the parser of each type of request. An accepted request must round-trip,
 /// and the owner must be able to validate its change.

@@ -10,7 +10,7 @@
 use qlog::Storage;
 use quorum_arbiter::block::content::{describe_content, has_multi_mount_protection, is_written};
 use quorum_arbiter::block::partitions::find_log_range;
-use quorum_arbiter::internal::classify::Contents;
+use quorum_arbiter::disk::classify::Contents;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 

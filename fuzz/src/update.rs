@@ -54,15 +54,15 @@ pub fn update_record(data: &[u8]) -> bool {
 /// Fuzzes the replication message parser. An accepted message must round-trip, and a replica must
 /// be able to handle it.
 pub fn update_parcel(data: &[u8]) -> bool {
-    let Ok(parcel) = ReplicationMessage::from_bytes(data) else {
+    let Ok(message) = ReplicationMessage::from_bytes(data) else {
         return false;
     };
     assert_eq!(
-        ReplicationMessage::from_bytes(&parcel.to_bytes()).as_ref(),
-        Ok(&parcel)
+        ReplicationMessage::from_bytes(&message.to_bytes()).as_ref(),
+        Ok(&message)
     );
     let mut replica = DatabaseReplica::new(Database::new());
-    let received = replica.receive(parcel);
+    let received = replica.receive(message);
     assert!(replica.database().is_sound());
     assert!(received.is_err() || replica.check().is_none());
     true

@@ -3,6 +3,7 @@
 //! ## The log itself
 //!
 //! Use the layer below [`Store`] for group commit from many threads, or for your own storage.
+//! Unlike the items above, it can change in any release.
 //!
 //! ```text
 //!   append ──► open batch ──► one frame, one write, one flush ──► acknowledged
@@ -36,7 +37,6 @@
 mod buffer;
 mod catalogue;
 mod claim;
-mod compat;
 mod error;
 mod frame;
 mod guards;
@@ -44,9 +44,9 @@ mod guards;
 mod huge;
 mod ids;
 pub mod inspect;
-pub mod internal;
 mod layout;
 mod log;
+pub mod maintenance;
 mod moving;
 #[cfg(feature = "pieces")]
 #[doc(hidden)]
@@ -77,5 +77,3 @@ pub use salvage::{SalvageError, Salvaged, salvage};
 pub use state::{State, StateError, Store, StoreError, StoreReader, Usage};
 pub use storage::Storage;
 pub use superblock::{Cluster, Inactive, Parked};
-
-compat::aliases!(crate);

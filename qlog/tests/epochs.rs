@@ -2,7 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 use qlog::inspect::inspect;
-use qlog::internal::{Verdict, Verifier, claim_above, recreate};
+use qlog::maintenance::{Verdict, Verifier, claim_above, recreate};
 use qlog::storage::MemoryStorage;
 use qlog::{Claim, Cluster, Epoch, Fencing, Format, Log, OpenError, Owner, Recovered};
 use std::sync::Arc;

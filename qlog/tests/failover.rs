@@ -4,7 +4,7 @@
 //! the disk.
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
 
-use qlog::internal::MarkWatch;
+use qlog::maintenance::MarkWatch;
 use qlog::storage::MemoryStorage;
 use qlog::{
     Claim, Cluster, Entry, Fencing, Format, Log, Lsn, Owner, Proof, Replay, Storage, create, open,

@@ -2,7 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 use qlog::inspect::{CopyState, inspect};
-use qlog::internal::{Follower, MoveError, finish_move, move_log, peek_any};
+use qlog::maintenance::{Follower, MoveError, finish_move, move_log, peek_any};
 use qlog::storage::MemoryStorage;
 use qlog::{
     ActivateError, Claim, Cluster, Entry, Fencing, Format, Inactive, Log, Lsn, OpenError, Owner,

@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
-use qlog::internal::{Damage, Part, Replacement, Verdict, Verifier, repair, survey};
+use qlog::maintenance::{Damage, Part, Replacement, Verdict, Verifier, repair, survey};
 use qlog::storage::MemoryStorage;
 use qlog::{Claim, Cluster, Entry, Fencing, Format, Log, Lsn, OpenError, Owner, Replay, Storage};
 use std::io::{self, ErrorKind};

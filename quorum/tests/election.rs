@@ -14,7 +14,8 @@ use quorum::election::{
 };
 use quorum::lun::{Lun, LunStorage};
 use quorum::testing::Disk;
-use quorum_arbiter::internal::presence::{self, Program};
+use quorum_arbiter::host::presence;
+use quorum_arbiter::host::presence::Program;
 use std::os::unix::fs::FileExt;
 use std::pin::pin;
 use std::sync::Arc;
@@ -292,7 +293,7 @@ fn dropped_campaign_withdraws_even_if_it_has_won() {
     drop(won);
     wait_until_listed(&disk, 1, &[]);
     let mut opened = scsi::disk::open(&disk.name(), &Default::default()).unwrap();
-    let state = scsi::internal::read_state(&mut opened.paths, TIMEOUT).unwrap();
+    let state = scsi::procedures::read_state(&mut opened.paths, TIMEOUT).unwrap();
     assert_eq!(state.registrations, []);
 }
 
@@ -311,7 +312,7 @@ fn dropped_leader_that_found_the_disk_reserved_leaves_it_so() {
         .contains("stays reserved")
     {}
     let mut opened = scsi::disk::open(&disk.name(), &Default::default()).unwrap();
-    let state = scsi::internal::read_state(&mut opened.paths, TIMEOUT).unwrap();
+    let state = scsi::procedures::read_state(&mut opened.paths, TIMEOUT).unwrap();
     assert!(state.reservation.is_some());
     assert_eq!(ok(add(&ok(node(&disk, 3).campaign()))), 1);
 }
@@ -344,7 +345,7 @@ fn only_a_blank_disk_or_the_own_log_is_accepted() {
     let (opened_while_blank, storage) = (node(&disk, 1), raw(&disk));
     storage.write_at(2 << 20, &[1; 512]).unwrap();
     assert_eq!(failure(opened_while_blank.campaign()), ErrorKind::InUse);
-    let of_cluster = quorum_core::arbitration::log_name_with_id("test", 7);
+    let of_cluster = quorum_protocol::arbitration::log_name_with_id("test", 7);
     for name in ["", "test", "election:other", &of_cluster] {
         let format = Format::for_region(storage.region_bytes(), 512).unwrap();
         let label = Cluster {
@@ -405,14 +406,14 @@ fn leader_stops_when_another_holder_claims_its_log() {
     let mut opened = scsi::disk::open(&of_leader, &scsi::disk::Options::default()).unwrap();
     let lun = Lun::on_disk(&mut opened, Duration::from_secs(30)).unwrap();
     let mut found = qlog::open(lun.unfenced(), &mut ()).unwrap();
-    let claimant = qlog::internal::Claimant {
+    let claimant = qlog::maintenance::Claimant {
         term_id: 9,
         node: 9,
         host: "rival".to_owned(),
         wall_ms: 0,
     };
-    let observed = qlog::internal::Observations::default();
-    qlog::internal::record_term(&mut found, claimant, observed, &[]);
+    let observed = qlog::maintenance::Observations::default();
+    qlog::maintenance::record_term(&mut found, claimant, observed, &[]);
     let claim = qlog::Claim::new(qlog::Owner { node: 9, key: 9 }, qlog::Fencing::Unfenced);
     found.claim(claim).unwrap();
     let error = block_on(leader.lost());

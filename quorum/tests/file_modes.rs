@@ -16,7 +16,7 @@ const CHECKED_PATHS: [&str; 7] = [
 const SKIPPED_PATHS: [&str; 5] = [
     "test_dir.rs",
     // These write the kernel's settings.
-    "internal/oom.rs",
+    "process/oom.rs",
     "address/foreign.rs",
     // These act as PostgreSQL's user, inside its private directory.
     "postgresql/archive.rs",
@@ -46,6 +46,6 @@ fn find_default_modes(source: &str) -> Vec<&str> {
 fn daemons_create_files_only_with_a_chosen_mode() -> io::Result<()> {
     assert_eq!(find_default_modes("File::create(lock)?").len(), 1);
     let found = sources::search(&CHECKED_PATHS, &SKIPPED_PATHS, find_default_modes)?;
-    assert!(found.is_empty(), "use scsi::internal::files: {found:#?}");
+    assert!(found.is_empty(), "use scsi::host::files: {found:#?}");
     Ok(())
 }

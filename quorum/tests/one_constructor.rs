@@ -7,8 +7,9 @@ use crate::sources;
 use std::io;
 
 /// Everything that runs an arbitration machine, relative to this crate.
-const CHECKED_PATHS: [&str; 6] = [
+const CHECKED_PATHS: [&str; 7] = [
     "arbiter/src",
+    "disk-sim/src",
     "core/src",
     "service/src",
     "sim/src",
@@ -26,9 +27,6 @@ const SHORTCUTS: [&str; 6] = [
     "..Setup",
 ];
 
-/// The table of released method names.
-const SKIPPED_PATHS: [&str; 1] = ["service/src/compat"];
-
 fn shortcuts(source: &str) -> Vec<&str> {
     let code = source
         .lines()
@@ -39,7 +37,7 @@ fn shortcuts(source: &str) -> Vec<&str> {
 
 #[test]
 fn machines_are_built_only_from_a_complete_setup() -> io::Result<()> {
-    let found = sources::search(&CHECKED_PATHS, &SKIPPED_PATHS, shortcuts)?;
+    let found = sources::search(&CHECKED_PATHS, &[], shortcuts)?;
     assert_eq!(found, Vec::<String>::new());
     Ok(())
 }

@@ -30,9 +30,6 @@ const SKIPPED_PATHS: [&str; 1] = ["core/src/kinds.rs"];
 /// The constants that hold a resource type's name. They are meant for code that creates a resource.
 const TYPE_NAME_CONSTANTS: [&str; 3] = ["COMMAND", "GUEST", "TYPE"];
 
-/// The types whose modules are private to `kinds`, but have released items.
-const PRIVATE_TYPES: [&str; 2] = ["mirror", "postgresql"];
-
 const COMPARISONS: [&str; 7] = [
     "==",
     "!=",
@@ -74,46 +71,6 @@ fn find_type_comparisons(source: &str) -> Vec<&str> {
         }
     }
     found
-}
-
-/// Returns the lines that use an item from the module of PostgreSQL or DRBD.
-fn find_uses_of_private_types(source: &str) -> Vec<&str> {
-    let is_use = |path: &str| {
-        let parts = Vec::from_iter(path.split("::"));
-        parts.len() > 1 && parts.iter().any(|part| PRIVATE_TYPES.contains(part))
-    };
-    let is_separator = |c: char| !c.is_alphanumeric() && !"_:".contains(c);
-    let code = source
-        .lines()
-        .map(str::trim)
-        .filter(|line| !line.starts_with("//"));
-    code.filter(|line| line.split(is_separator).any(is_use))
-        .collect()
-}
-
-/// The compiler hides these modules from other crates. It cannot keep other types from using
-/// their released items, or `cli` from reaching those through the facade.
-#[test]
-fn private_types_are_reached_only_through_their_declarations() -> io::Result<()> {
-    let roots = ["resources/src", "service/src", "../cli/src"];
-    let skipped = [
-        "kinds/mirror",
-        "kinds/postgresql",
-        "kinds/table.rs",
-        "kinds/compat.rs",
-        "src/compat",
-    ];
-    let found = sources::search(&roots, &skipped, find_uses_of_private_types)?;
-    assert!(found.is_empty(), "use or add one of the Hooks: {found:#?}");
-    Ok(())
-}
-
-#[test]
-fn the_usual_uses_of_private_types_are_found() {
-    for source in ["use quorum::kinds::mirror;", "f(postgresql::TYPE)"] {
-        assert_eq!(find_uses_of_private_types(source).len(), 1, "{source}");
-    }
-    assert!(find_uses_of_private_types("mirrors::assign(mirror.minor)").is_empty());
 }
 
 #[test]

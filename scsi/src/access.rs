@@ -2,7 +2,7 @@
 
 use crate::disk::{Options, Purpose};
 #[cfg(feature = "initiator")]
-use crate::internal::places::User;
+use crate::host::places::User;
 use std::env;
 use std::path::PathBuf;
 use std::time::Duration;

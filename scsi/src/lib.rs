@@ -2,6 +2,8 @@
 //!
 //! ## The layers below
 //!
+//! The items above are stable. These layers can change in any release.
+//!
 //! | module | contents | I/O |
 //! |---|---|---|
 //! | [`wire`] | encoding and decoding: CDBs, sense data, parameter lists | no |
@@ -11,23 +13,27 @@
 //! | [`reservations`] | second seam: [`reservation`] operations on any protocol | in backends |
 //! | `emulated` | `emu:FILE`, a [`logical_unit`] shared through a file | feature `emulated` |
 //! | [`disk`] | a disk opened by name: identity, paths and users | by feature |
+//! | [`procedures`] | registering and fencing over all paths of a disk | through the disk |
+//! | [`host`] | this host's lock files and mount table | by feature |
 //! | `iscsi` | the iSCSI protocol as values; initiator and target | by feature |
 //! | `tcp` | faster retransmission on disk sockets | by feature |
 //!
 //! With no Cargo features enabled, this crate reaches no disk.
 
 mod access;
-mod compat;
 pub mod device;
 pub mod disk;
 #[cfg(feature = "emulated")]
 pub mod emulated;
-pub mod internal;
+pub mod hash;
+pub mod host;
 #[cfg(feature = "iscsi")]
 pub mod iscsi;
 #[cfg(feature = "linux")]
 pub mod linux;
 pub mod logical_unit;
+pub mod passwords;
+pub mod procedures;
 pub mod reservation;
 pub mod reservations;
 mod shared_disk;
@@ -37,4 +43,6 @@ pub mod tcp;
 pub mod wire;
 
 pub use access::Access;
+pub use disk::Identity;
+pub use reservation::{Key, PersistentState, ReservationType};
 pub use shared_disk::{DiskError, FenceOutcome, Registrant, SharedDisk};

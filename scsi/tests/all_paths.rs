@@ -3,9 +3,9 @@
 #![expect(clippy::unwrap_used, reason = "a failed helper fails the test")]
 
 use scsi::disk::{Options, Path};
-use scsi::internal::admission::{Defect, PathFindings, rejects_abort, test_paths};
-use scsi::internal::fence::{FenceError, Fenced, Fencing};
-use scsi::internal::{read_capabilities, read_state};
+use scsi::procedures::admission::{Defect, PathFindings, rejects_abort, test_paths};
+use scsi::procedures::fence::{FenceError, Fenced, Fencing};
+use scsi::procedures::{read_capabilities, read_state};
 use scsi::reservation::{
     Answer, Capabilities, Exchange, Key, Refusal, RegisterOptions, Reply, ReservationType,
     Uncertainty, Verb,

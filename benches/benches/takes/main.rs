@@ -22,7 +22,7 @@ mod sanlock;
 
 use criterion::{BenchmarkGroup, Criterion, SamplingMode, measurement::WallTime};
 use nodes::{LOG_BYTES, Owner, Site, release, times, wait_for};
-use quorum::arbiter::Arbiter;
+use quorum_arbiter::arbiter::Arbiter;
 use quorum_core::arbitration::Event;
 use scsi::device::schedule::Schedule;
 use scsi::disk::Disk;
@@ -131,7 +131,7 @@ fn time_round(arbiter: &Arbiter) -> Duration {
     wait_for(arbiter, |event| matches!(event, Event::Defended { .. }));
     let self_stop = times().self_stop;
     let sent_at = arbiter.ownership().unwrap().proved_until() - self_stop;
-    quorum::host::now().saturating_since(sent_at)
+    quorum_arbiter::host::now().saturating_since(sent_at)
 }
 
 fn bench_one_node(group: &mut BenchmarkGroup<'_, WallTime>, site: Site<'_>) {

@@ -2,8 +2,8 @@
 
 use crate::TIMEOUT;
 use qlog::{Cluster, Format, Log, Storage};
-use quorum::arbiter::{Arbiter, ArbiterEvent, Settings};
-use quorum::lun::{Lun, LunStorage};
+use quorum_arbiter::arbiter::{Arbiter, ArbiterEvent, Settings};
+use quorum_arbiter::lun::{Lun, LunStorage};
 use quorum_core::arbitration::{Config, Event, Mode, NodeNumber, Policy};
 use quorum_core::times::{Profile, Times};
 use scsi::device::Device;
@@ -123,7 +123,7 @@ impl<'a> Owner<'a> {
         wait_for(&arbiter, |event| matches!(event, Event::Owner { .. }));
         let ownership = arbiter.ownership().unwrap();
         let storage = || Ok(lun.owned_by(ownership.clone()));
-        let claimed = quorum::log::claim(storage, &ownership, CLUSTER, node.into(), || ());
+        let claimed = quorum_arbiter::log::claim(storage, &ownership, CLUSTER, node.into(), || ());
         let log = claimed.unwrap().log;
         Self {
             site,
@@ -151,7 +151,7 @@ impl<'a> Owner<'a> {
             next.notify_handover();
         }
         // As in `qctl arbitrate`, a successor that overtakes the flush has been handed the disk.
-        let _may_be_overtaken = quorum::log::park(&self.log, &ownership);
+        let _may_be_overtaken = quorum_arbiter::log::park(&self.log, &ownership);
         next.notify_handover();
         self.arbiter.park();
         wait_for(&next, |event| matches!(event, Event::Held { .. }));

@@ -8,7 +8,7 @@
 
 use crate::nodes::{LOG_BYTES, Owner, Site};
 use crate::{DISK_BYTES, TIMEOUT};
-use quorum::keeper::die_with_parent;
+use quorum_arbiter::keeper::die_with_parent;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};

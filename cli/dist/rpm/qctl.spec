@@ -28,8 +28,12 @@ of machines, each on one machine at a time.
 cp -a %{_sourcedir}/root/. %{buildroot}
 
 %if "%{name}" == "qctl"
-%post
+%pre
 # RPM passes the number of versions that will be installed. Translate it to dpkg's arguments.
+if [ "$1" -gt 1 ]; then set -- upgrade; else set -- install; fi
+%include %{_sourcedir}/preinst
+
+%post
 if [ "$1" -gt 1 ]; then set -- configure earlier; else set -- configure ""; fi
 %include %{_sourcedir}/postinst
 

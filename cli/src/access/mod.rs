@@ -7,11 +7,10 @@ use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
 use qctl_toolkit::common::output::Report;
 use qctl_toolkit::common::table::{Column, Table};
-use quorum::service::admin::{new_token, token_hash};
-use quorum::service::requests::{
-    Access, AccessDetails, CloseAccess, GetAccessDetails, GrantAccess, May, OpenAccess,
-    RevokeAccess,
+use quorum_api::requests::{
+    Access, CloseAccess, GetAccess, GrantAccess, May, OpenAccess, RevokeAccess,
 };
+use quorum_service::http::{new_token, token_hash};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -127,7 +126,7 @@ impl Args {
             Verb::Close(Close { change }) => change.submit_and_print(context, &CloseAccess {}),
             Verb::Grant(grant) => grant.run(context),
             Verb::List(host) => {
-                let details = host.ask(&GetAccessDetails::default(), QUERY_TIMEOUT)?;
+                let details = host.ask(&GetAccess::default(), QUERY_TIMEOUT)?;
                 context.output.report(&AccessListing(details))?;
                 Ok(Exit::Done)
             }
@@ -153,16 +152,13 @@ impl Open {
         self.change.submit(context, &open)?;
         let until = Instant::now() + QUERY_TIMEOUT;
         let details = loop {
-            let details = self
-                .change
-                .host
-                .ask(&GetAccessDetails::default(), QUERY_TIMEOUT)?;
-            if details.access.listening.is_some() || Instant::now() >= until {
+            let details = self.change.host.ask(&GetAccess::default(), QUERY_TIMEOUT)?;
+            if details.listening.is_some() || Instant::now() >= until {
                 break details;
             }
             std::thread::sleep(Duration::from_millis(20));
         };
-        let access = &details.access;
+        let access = &details;
         if let Some(trouble) = access.listening.iter().flat_map(|one| &one.troubles).next() {
             let message = format!(
                 "remote access is open, but {} reports a problem: {trouble}",
@@ -224,7 +220,7 @@ impl Report for Granted {
     }
 }
 
-struct AccessListing(AccessDetails);
+struct AccessListing(Access);
 
 impl Report for AccessListing {
     fn schema(&self) -> &'static str {
@@ -241,7 +237,8 @@ impl Report for AccessListing {
             open,
             listening,
             tokens,
-        } = &self.0.access;
+            ..
+        } = &self.0;
         match open {
             Some(open) => writeln!(
                 page,

@@ -7,7 +7,7 @@ use crate::client::settings::{parse_name_value, validate_key_segment};
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report};
-use quorum::service::requests::{AlertTest, DeleteConfig, SetConfig, TestAlerts};
+use quorum_api::requests::{AlertTest, DeleteConfig, SetConfig, TestAlerts};
 use quorum_core::views::fields_of;
 use schemars::JsonSchema;
 use serde::Serialize;

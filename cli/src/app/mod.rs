@@ -5,7 +5,7 @@ use crate::client::host::Host;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::Report;
-use quorum::client::{App, Notice, Right};
+use quorum_api::client::{App, Notice, Right};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};

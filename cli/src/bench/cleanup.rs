@@ -8,7 +8,7 @@ use crate::machine::Machine;
 use crate::node::local_seat::read_seat;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
-use quorum_arbiter::internal::process_name::own_program;
+use quorum_arbiter::process::process_name::own_program;
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::Path;

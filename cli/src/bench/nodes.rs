@@ -6,7 +6,7 @@ use qctl_toolkit::bench::test_disk::{CLUSTER, TestDisk};
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::interrupt::Interrupts;
-use quorum::service::node::Status;
+use quorum_api::documents::Status;
 use quorum_core::times::Times;
 use std::path::Path;
 use std::sync::mpsc::sync_channel;

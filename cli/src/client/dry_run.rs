@@ -6,8 +6,8 @@ use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{
     ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE,
 };
-use quorum::service::node::Changed;
-use quorum::service::requests::{ChangePlan, Difference, Op, Request, Terms};
+use quorum_api::documents::Changed;
+use quorum_api::requests::{ChangePlan, Difference, Op, Request, Terms};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};

@@ -1,8 +1,8 @@
 //! The service's part of `qctl disk held`.
 
-use quorum::service::admin::AdminClient;
-use quorum::service::requests::GetStatus;
-use quorum_arbiter::internal::presence::Presence;
+use quorum_api::admin::AdminClient;
+use quorum_api::requests::GetStatus;
+use quorum_arbiter::host::presence::Presence;
 use std::path::Path;
 use std::time::Duration;
 

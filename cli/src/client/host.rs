@@ -7,10 +7,13 @@
 
 use super::remote;
 use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
-use quorum::service::admin::{self, AdminClient, AdminError};
-use quorum::service::hosted::witness::WitnessSeat;
-use quorum::service::node::{Changed, Places, Seat, Status};
-use quorum::service::requests::{GetConfig, GetStatus, Request, Terms};
+use quorum_api::admin;
+use quorum_api::admin::{AdminClient, AdminError};
+use quorum_api::documents::{Changed, Status};
+use quorum_api::requests::{GetConfig, GetStatus, Request, Terms};
+use quorum_arbiter::host::node_files::Places;
+use quorum_net::seat::Seat;
+use quorum_service::membership::witness::WitnessSeat;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

@@ -3,8 +3,8 @@
 use super::host::{Host, QUERY_TIMEOUT};
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::Failure;
-use quorum::service::admin::Reading;
-use quorum::service::requests::{GetWaiting, Request};
+use quorum_api::admin::Reading;
+use quorum_api::requests::{GetWaiting, Request};
 
 /// The options of a command that reads the database.
 #[derive(clap::Args, Debug)]

@@ -3,13 +3,12 @@
 
 use super::host::Host;
 use super::ssh::Tunnel;
-use crate::compat;
 use clap::ArgMatches;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::ssh::{cannot_forward, check_destination, subcommand_path};
 use qctl_toolkit::common::words::quoted;
-use quorum::service::admin::AdminError;
-use quorum::service::node::Seat;
+use quorum_api::admin::AdminError;
+use quorum_net::seat::Seat;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -152,7 +151,7 @@ pub(super) fn request_failure(destination: &str, error: AdminError) -> Failure {
         return Failure::new(Exit::NotReady, message, next);
     }
     let requires_root = matches!(error, AdminError::NotPermitted(_))
-        || matches!(&error, AdminError::Problem(problem) if compat::requires_root(problem));
+        || matches!(&error, AdminError::Problem(problem) if requires_root(problem));
     let mut failure = super::host::failure(error);
     if requires_root {
         let machine = destination.rsplit('@').next().unwrap_or(destination);
@@ -160,4 +159,9 @@ pub(super) fn request_failure(destination: &str, error: AdminError) -> Failure {
         failure.next = format!("rerun the command with --ssh {root}, or with sudo on that machine");
     }
     failure
+}
+
+/// Returns whether a service refused a request because the caller is not root.
+fn requires_root(problem: &quorum_api::admin::Problem) -> bool {
+    problem.next.split([' ', ',']).any(|word| word == "sudo")
 }

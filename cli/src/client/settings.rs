@@ -1,8 +1,8 @@
 //! Converts the names and settings on a command line to those of the database.
 
 use qctl_toolkit::common::exit::Failure;
-use quorum::service::admin::check_name;
-use quorum::service::requests::Settings;
+use quorum_api::admin::check_name;
+use quorum_api::requests::Settings;
 use quorum_api::units::{self, FAILBACK_DAYS};
 use quorum_core::views::{fields_of, form_of};
 

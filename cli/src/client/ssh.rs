@@ -12,8 +12,8 @@
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::ssh::{check_destination, ssh_command};
 use qctl_toolkit::common::words::quoted;
-use quorum::service::admin::{AdminClient, AdminError};
-use quorum::service::requests::GetWaiting;
+use quorum_api::admin::{AdminClient, AdminError};
+use quorum_api::requests::GetWaiting;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::fd::AsRawFd;

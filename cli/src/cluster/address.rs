@@ -7,7 +7,7 @@ use crate::client::change::Change;
 use crate::resource::validate_parameters;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
-use quorum::service::requests::{CreateGroup, NewResource, SetResource, Settings};
+use quorum_api::requests::{CreateGroup, NewResource, SetResource, Settings};
 use quorum_resources::kinds::address;
 
 /// The name of the group that holds the address.

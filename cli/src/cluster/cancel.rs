@@ -4,7 +4,7 @@ use crate::client::host::{Host, QUERY_TIMEOUT};
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::Report;
-use quorum::service::requests::{CancelQueued, Cancelled};
+use quorum_api::requests::{CancelQueued, Cancelled};
 use serde_json::{Value, json};
 use std::io::{self, Write};
 

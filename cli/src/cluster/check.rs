@@ -7,8 +7,8 @@ use qctl_toolkit::common::output::{
     DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE,
 };
 use qctl_toolkit::common::table::{Column, Table, styled};
-use quorum::service::node::{Check, Finding};
-use quorum::service::requests::GetCheck;
+use quorum_api::documents::{Check, Finding};
+use quorum_api::requests::GetCheck;
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::time::Duration;

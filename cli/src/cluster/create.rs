@@ -20,18 +20,18 @@ use qctl_toolkit::common::words::quoted;
 use qctl_toolkit::disk::admission::Requirements;
 use qctl_toolkit::disk::opening::{open, reject_missing_disk};
 use qctl_toolkit::disk::plan::{Consent, OVERWRITE_HELP};
-use quorum::service::admin::possible_name;
-use quorum::service::founding::{Founding, FoundingError, LocalNode, LogOnDisk};
-use quorum::service::hosted::DiskName;
-use quorum::service::node::{Seat, Status, has_left_cluster};
-use quorum::service::requests::NewDisk;
-use quorum_arbiter::internal::setup::WWID_CURE;
+use quorum_api::admin::possible_name;
+use quorum_api::documents::Status;
+use quorum_api::requests::NewDisk;
+use quorum_arbiter::setup::WWID_CURE;
 use quorum_core::arbitration::Mode;
 use quorum_core::level::Level;
-use quorum_service::membership::founding::internal::profile_in_force;
-use quorum_service::membership::founding::internal::{
-    finish_on_tested_disk, found_with_profile, found_without_aptpl, found_without_barrier,
+use quorum_net::hosted::DiskName;
+use quorum_net::seat::Seat;
+use quorum_service::membership::founding::{
+    Founding, FoundingError, LocalNode, LogOnDisk, profile_in_force,
 };
+use quorum_service::membership::leaving::has_left_cluster;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -71,8 +71,8 @@ pub(crate) struct Args {
     /// With --yes, also overwrite a disk of other cluster software, such as SBD or sanlock
     #[arg(long, requires = "disks")]
     accept_shared_content: bool,
-    /// Start at this protocol level instead of the newest, so that an older qctl can join
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(Level::NEWEST.number())))]
+    /// Start at this protocol level instead of the newest, so that qctl 0.1.6 can join
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(i64::from(Level::OLDEST.number())..=i64::from(Level::NEWEST.number())))]
     level: Option<u32>,
     #[command(flatten)]
     consent: Consent,
@@ -234,7 +234,7 @@ impl Args {
             holds_log: true,
         };
         if self.accept_no_barrier {
-            found_without_barrier(founding);
+            founding.accept_no_barrier();
         }
         let mut approved = true;
         for disk in &self.disks {
@@ -254,7 +254,7 @@ impl Args {
             }
             approved &= admitted.is_some();
             if let Some(disk) = admitted.filter(|disk| disk.lacks_aptpl) {
-                let accepted = found_without_aptpl(founding, disk.wwid);
+                let accepted = founding.accept_no_aptpl(disk.wwid);
                 accepted.map_err(|why| Failure::usage(why.to_string(), "omit --level"))?;
             }
         }
@@ -276,8 +276,7 @@ impl Args {
         };
         let places = self.host.places();
         let level = self.level.map_or(Level::NEWEST, Level::new);
-        profile::check_level(self.profile.0, level)?;
-        let founding = found_with_profile(&places, &self.name, self.mode, self.profile.0, node);
+        let founding = Founding::new(&places, &self.name, self.mode, self.profile.0, node);
         let mut founding = founding.map_err(failed)?.at_level(level);
         if !self.approve_disks(&mut founding, context)? {
             return Ok(Exit::Done);
@@ -299,7 +298,7 @@ impl Args {
             )?);
         }
         let log = logs[0].clone();
-        let seat = finish_on_tested_disk(founding, &log).map_err(failed)?;
+        let seat = founding.write_files(&log).map_err(failed)?;
         service::ensure_service_running(&self.host)?;
         wait_for_owner(context, &self.host)?;
         if logs.len() > 1 {

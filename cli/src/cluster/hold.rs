@@ -3,7 +3,7 @@
 use crate::client::change::Change;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
-use quorum::service::requests::HoldCluster;
+use quorum_api::requests::HoldCluster;
 use std::time::Duration;
 
 /// `qctl cluster hold`.

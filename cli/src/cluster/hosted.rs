@@ -7,14 +7,13 @@
 use super::disk::PEER_QUERY_TIMEOUT;
 use super::disk_set::{self, DesiredSet, SetReport};
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::compat;
 use crate::status::quorum_disks::{INVITE_COMMAND, display_name};
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
 use qctl_toolkit::common::output::SlowNotice;
-use quorum::service::hosted::DiskName;
-use quorum::service::node::Status;
-use quorum::service::requests::{GetHostedDisks, NewDisk, SeeDisk, Terms};
+use quorum_api::documents::Status;
+use quorum_api::requests::{GetHostedDisks, NewDisk, SeeDisk, Terms};
+use quorum_net::hosted::DiskName;
 use std::time::{Duration, Instant};
 
 /// Pause between two checks of a disk that some node cannot reach yet.
@@ -164,7 +163,7 @@ fn wait_until_reachable(host: &Host, disk: &NewDisk, until: Instant) -> Result<(
     };
     while let Some((node, why)) = host.ask(&query, PEER_QUERY_TIMEOUT)?.pop_first() {
         if Instant::now() >= until {
-            let why = compat::unreachable_disk_cause(&why, &disk.name);
+            let why = why.trim_start_matches(&format!("{}: ", disk.name));
             let message = format!("{node} cannot reach {name}: {why}. Nothing was changed");
             let next = format!("{advice}\nqctl events --of disk   (on the node that hosts it)");
             return Err(Failure::new(Exit::Unsafe, message, next));

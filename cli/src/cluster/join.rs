@@ -2,8 +2,8 @@
 
 use super::create::local_node;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::compat::JoinRefusal;
 use crate::node::admission::{KeyChange, admission_notice, founding_failure, read_token};
+use crate::node::join_refusal::JoinRefusal;
 use crate::node::listen::{ListenArgs, require_own_address};
 use crate::node::local_seat::{self, LEAVE_HINT, MembershipState, already_member_error};
 use crate::node::service;
@@ -13,19 +13,19 @@ use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
 use qctl_toolkit::common::output::{HEALTHY_STYLE, Report, SlowNotice};
 use qctl_toolkit::disk::exclusion::require_for_joiner;
 use qctl_toolkit::disk::opening::{absolute_name, open, reject_missing_disk};
-use quorum::service::founding::request_admission;
-use quorum::service::hosted::DiskName;
-use quorum::service::invite::Token;
-use quorum::service::node::{DiskNames, Seat, Status};
-use quorum::service::requests::{Invitation, Invite, InviteWitness, Reseat, SetConfig, Terms};
+use quorum_api::documents::Status;
+use quorum_api::requests::{Invitation, Invite, InviteWitness, Reseat, SetConfig, Terms};
 use quorum_core::arbitration::Mode;
-use quorum_core::internal::Kind;
-use quorum_service::membership::founding::internal::{
-    check_cluster_log, is_wwid, present_key, profile_in_force,
+use quorum_core::conditions::Kind;
+use quorum_net::hosted::DiskName;
+use quorum_net::invite::Token;
+use quorum_net::seat::Seat;
+use quorum_service::disks::DiskNames;
+use quorum_service::membership::founding::{
+    check_cluster_log, is_wwid, present_key, profile_in_force, request_admission,
 };
 use schemars::JsonSchema;
-use scsi::disk::Options;
-use scsi::disk::internal::has_name;
+use scsi::disk::{Options, has_name};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};
@@ -462,10 +462,7 @@ pub(super) fn wait_for_owner(
 /// Fails if this machine has withdrawn, because another copy of its node is running.
 fn refuse_twin(host: &Host) -> Result<(), Failure> {
     let reply = crate::status::health::fetch(host).ok();
-    let mut conditions = reply
-        .and_then(|reply| reply.conditions)
-        .into_iter()
-        .flatten();
+    let mut conditions = reply.map(|reply| reply.conditions).into_iter().flatten();
     match conditions.find(|one| one.kind == Kind::Withdrawn.name()) {
         Some(twin) => Err(Failure::new(Exit::Unsafe, twin.text, "systemctl stop qctl")),
         None => Ok(()),

@@ -9,11 +9,10 @@ use qctl_toolkit::disk::{exclusion, opening};
 use qctl_toolkit::log::destination::{Destination, Wish};
 use qctl_toolkit::log::failure;
 use qctl_toolkit::log::progress::Bar;
-use quorum::service::founding::{
-    DiskError, LogLabel, LogOnDisk, Overwrite, Recovery, prepare_disk,
-};
 use quorum_core::arbitration::Mode;
-use quorum_service::membership::founding::internal::new_log_bytes;
+use quorum_service::membership::founding::{
+    DiskError, LogLabel, LogOnDisk, Overwrite, Recovery, new_log_bytes, prepare_disk,
+};
 use scsi::disk::{Disk, Options};
 use std::path::Path;
 

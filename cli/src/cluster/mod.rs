@@ -27,7 +27,7 @@ pub(crate) use start::Serve;
 use crate::client::change::Change;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
-use quorum::service::requests::{StopCluster, UnholdCluster};
+use quorum_api::requests::{StopCluster, UnholdCluster};
 
 /// `qctl cluster`.
 #[derive(clap::Args, Debug)]

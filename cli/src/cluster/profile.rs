@@ -3,25 +3,13 @@
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::disk::{opening, round_trip};
-use quorum_arbiter::internal::change_time;
-use quorum_arbiter::internal::disk_fit::{
+use quorum_arbiter::disk::change_time;
+use quorum_arbiter::disk::disk_fit::{
     Fit, describe, describe_change, fastest_profile, round_trip_limit,
 };
 use quorum_core::arbitration::Mode;
-use quorum_core::level::Level;
-use quorum_core::times::internal::Profile;
+use quorum_core::times::Profile;
 use scsi::disk::Options;
-
-/// Refuses a level that would admit programs that do not know the profile.
-pub(super) fn check_level(profile: Profile, level: Level) -> Result<(), Failure> {
-    if profile == Profile::Medium && level < Level::FIVE {
-        return Err(Failure::usage(
-            "the profile medium needs protocol level 5, because older programs do not know it",
-            "omit --level, or use --profile classic",
-        ));
-    }
-    Ok(())
-}
 
 /// Times reservation changes on a disk that has passed the admission test. Refuses it if they would
 /// time out, because no node could then take it. `command` selects the profile that follows it.

@@ -15,15 +15,11 @@ use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{HEALTHY_STYLE, Report, WARNING_STYLE};
 use qctl_toolkit::disk::admission::Requirements;
 use qctl_toolkit::disk::plan::Consent;
-use quorum::service::founding::Recovery;
-use quorum::service::hosted::DiskName;
-use quorum::service::requests::{GiveUpDisks, GoAlone, ReturnToCluster};
+use quorum_api::requests::{GiveUpDisks, GoAlone, ReturnToCluster};
 use quorum_core::arbitration::Mode;
 use quorum_core::ids::Position;
-use quorum_service::membership::founding::internal::{
-    record_excluded, recover_without_aptpl, recover_without_barrier, recovered_cluster,
-    running_peer,
-};
+use quorum_net::hosted::DiskName;
+use quorum_service::membership::founding::Recovery;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -169,9 +165,9 @@ impl Args {
     ) -> Result<bool, Failure> {
         const VERB: &str = "cluster recover";
         if self.accept_no_barrier {
-            recover_without_barrier(recovery);
+            recovery.accept_no_barrier();
         }
-        let cluster = recovered_cluster(recovery);
+        let cluster = recovery.cluster();
         let set = cluster.disks.iter().flat_map(|set| &set.present);
         let mut wwids = cluster.disk.iter().chain(set.map(|place| &place.wwid));
         let is_own = self.disk.is_none() || wwids.any(|wwid| disk_has_wwid(context, disk, wwid));
@@ -201,7 +197,9 @@ impl Args {
             return Ok(false);
         };
         if admitted.lacks_aptpl {
-            recover_without_aptpl(recovery, admitted.wwid).map_err(|why| founding_failure(&why))?;
+            recovery
+                .accept_no_aptpl(admitted.wwid)
+                .map_err(|why| founding_failure(&why))?;
         }
         Ok(true)
     }
@@ -218,12 +216,12 @@ impl Args {
         };
         let has_set = match health::fetch(&self.host) {
             Ok(reply) => {
-                for one in reply.conditions.iter().flatten() {
-                    if let Some(next) = shut_out_step(&reply.status, one) {
+                for one in &reply.conditions {
+                    if let Some(next) = shut_out_step(&reply, one) {
                         return Err(Failure::new(Exit::Unsafe, one.text.clone(), next));
                     }
                 }
-                reply.status.disks.is_some()
+                reply.disks.is_some()
             }
             Err(_) => read()?.has_set(),
         };
@@ -258,7 +256,9 @@ impl Args {
             return Ok(Exit::Done);
         };
         if !self.without.is_empty() {
-            record_excluded(&recovery, &self.without).map_err(|why| founding_failure(&why))?;
+            recovery
+                .exclude(&self.without)
+                .map_err(|why| founding_failure(&why))?;
         }
         let seat = recovery
             .finish(&log)
@@ -289,7 +289,7 @@ impl Args {
 /// Refuses the recovery of a single disk if another node's service answers. That node may run the
 /// groups, and may have evicted this one.
 fn check_no_peer_runs(recovery: &Recovery) -> Result<(), Failure> {
-    let (message, next) = match running_peer(recovery) {
+    let (message, next) = match recovery.running_peer() {
         Ok(None) => return Ok(()),
         Ok(Some(peer)) => (
             format!("the service is running on {peer}, so groups could run twice"),

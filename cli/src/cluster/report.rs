@@ -4,7 +4,7 @@ use crate::client::host::Host;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{HEALTHY_STYLE, Report};
 use qctl_toolkit::common::{Context, clock};
-use quorum::service::requests::{GetCheck, GetReport};
+use quorum_api::requests::{GetCheck, GetReport};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};

@@ -3,7 +3,7 @@
 use crate::client::change::Change;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
-use quorum::service::requests::SetConfig;
+use quorum_api::requests::SetConfig;
 use quorum_core::views::{FieldWriter, fields_of};
 
 /// `qctl cluster set`.

@@ -5,7 +5,7 @@ use crate::client::host::QUERY_TIMEOUT;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
 use qctl_toolkit::common::output::{HEALTHY_STYLE, Report};
-use quorum::service::requests::{ProfileChange, SetProfile};
+use quorum_api::requests::{ProfileChange, SetProfile};
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::time::{Duration, Instant};

@@ -17,12 +17,14 @@ use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::interrupt::Interrupts;
 use qctl_toolkit::metrics;
-use quorum::service::comms::CommsError;
-use quorum::service::node::{Group, Seat, ServeError, Service};
-use quorum::service::requests::{Reseat, ReturnToCluster, StartCluster};
-use quorum_api::requests::FindPeer;
-use quorum_arbiter::internal::process_name::own_program;
+use quorum_api::documents::Group;
+use quorum_api::requests::{FindPeer, Reseat, ReturnToCluster, StartCluster};
+use quorum_arbiter::process::process_name::own_program;
+use quorum_net::comms::CommsError;
 use quorum_net::listen::is_missing;
+use quorum_net::seat::Seat;
+use quorum_service::base::ServeError;
+use quorum_service::runtime::Service;
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -62,6 +64,7 @@ impl Serve {
         let service = service.map_err(|why| {
             let next = match why {
                 ServeError::NoCluster => NO_CLUSTER_ADVICE,
+                ServeError::EarlierLevel(_) => quorum_core::level_migration::NEXT_STEP,
                 ServeError::Comms(CommsError::Address { .. }) => {
                     "if this machine's address has changed: qctl cluster start --address NEW"
                 }

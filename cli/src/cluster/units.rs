@@ -4,9 +4,9 @@
 //! If the systemd units are installed, `qctl.service` pulls them in and this module does nothing.
 //! Otherwise this module writes the units to `/run`, which is cleared at boot.
 
-use quorum::monitor::has_groups_systemd_unit;
-use quorum_arbiter::internal::children::wait_within;
-use scsi::internal::files::write_public;
+use quorum_arbiter::process::children::wait_within;
+use quorum_resources::monitor::has_groups_systemd_unit;
+use scsi::host::files::write_public;
 use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -6,8 +6,8 @@ use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::Report;
 use qctl_toolkit::common::table::{Column, Table};
-use quorum::service::documents::Versions;
-use quorum::service::requests::{GetVersions, UpgradeCluster};
+use quorum_api::documents::Versions;
+use quorum_api::requests::{GetVersions, UpgradeCluster};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -35,10 +35,7 @@ impl Args {
     /// Prints the plan, or raises the level.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let host = &self.change.host;
-        let plan = Plan(
-            host.ask(&GetVersions::default(), QUERY_TIMEOUT)
-                .map_err(explain_old_service_error)?,
-        );
+        let plan = Plan(host.ask(&GetVersions::default(), QUERY_TIMEOUT)?);
         let is_done = plan.0.level >= plan.0.newest_level;
         if is_done && !self.yes || self.change.is_dry_run() && (is_done || plan.0.upgrade_pending) {
             context.output.report(&plan)?;
@@ -60,20 +57,6 @@ impl Args {
             }
         })
     }
-}
-
-/// Explains the usage error from a service at protocol level 1, which does not support the upgrade
-/// request.
-fn explain_old_service_error(why: Failure) -> Failure {
-    if why.exit != Exit::Usage {
-        return why;
-    }
-    let message = "this node's service still runs qctl 0.1.2 or older";
-    Failure::new(
-        Exit::Unsafe,
-        message,
-        "systemctl restart qctl   (groups keep running)",
-    )
 }
 
 struct Plan(Versions);

@@ -14,7 +14,7 @@ use qctl_toolkit::common::output::Output;
 use qctl_toolkit::common::{Context, Run};
 use qctl_toolkit::log::history::{DecodeChange, DecodedChange};
 use qctl_toolkit::variant::Variant;
-use quorum_arbiter::internal::presence::Presence;
+use quorum_arbiter::host::presence::Presence;
 use quorum_core::update::Record;
 use quorum_service::roles::Role;
 use std::path::Path;

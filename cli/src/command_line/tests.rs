@@ -176,7 +176,12 @@ fn completions_include_values_and_omit_hidden_items() {
         for offered in ["we-ro", "classic", "one-registration", "preempt", "events"] {
             assert!(text.contains(offered), "{shell}: {offered}");
         }
-        for hidden in [quorum::keeper::ROLE, "host-files", "--fault", "-l fault"] {
+        for hidden in [
+            quorum_arbiter::keeper::ROLE,
+            "host-files",
+            "--fault",
+            "-l fault",
+        ] {
             assert!(!text.contains(hidden), "{shell}: {hidden}");
         }
     }

@@ -11,12 +11,12 @@ use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
 use qctl_toolkit::common::output::Report;
 use qctl_toolkit::common::words::quoted;
 use qctl_toolkit::common::{Context, text_file};
-use quorum::service::configuration::FILE_BYTES_MAX;
-use quorum::service::node::Group;
-use quorum::service::requests::{
+use quorum_api::documents::Group;
+use quorum_api::requests::{
     Act, Action, ApplyStep, CheckStep, ConfigFile, ExportConfig, PlanConfig,
 };
 use quorum_core::views::configured_name;
+use quorum_service::requests::configuration::FILE_BYTES_MAX;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -274,7 +274,7 @@ fn poll_groups_until_stable(
     let mut quiet_since: Option<Instant> = None;
     let result = loop {
         let groups = crate::status::health::fetch(host).map(|reply| {
-            let groups = reply.status.groups.into_iter();
+            let groups = reply.groups.into_iter();
             let groups: Groups = groups.map(|group| (group.name.clone(), group)).collect();
             (groups, reply.parents)
         });

@@ -11,7 +11,7 @@ use crate::client::settings::parse_name_value;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::Report;
-use quorum::service::requests::{DeleteConfig, GetConfig, SetConfig};
+use quorum_api::requests::{DeleteConfig, GetConfig, SetConfig};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};

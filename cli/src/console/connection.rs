@@ -5,9 +5,9 @@ use crate::client::host::{Host, QUERY_TIMEOUT};
 use crate::client::ssh::Tunnel;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::ssh::check_destination;
-use quorum::service::admin::{AdminClient, AdminError};
-use quorum::service::node::{NodeStatus, Status};
-use quorum::service::requests::{GetStatus, GetWaiting};
+use quorum_api::admin::{AdminClient, AdminError};
+use quorum_api::documents::{Node as NodeStatus, Status};
+use quorum_api::requests::{GetStatus, GetWaiting};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -189,7 +189,7 @@ fn derive_destination(typed: &str, model: &NodeStatus, node: &NodeStatus) -> Str
 #[cfg(test)]
 mod tests {
     use super::{destinations, is_same_cluster};
-    use quorum::service::node::Status;
+    use quorum_api::documents::Status;
     use serde_json::json;
 
     fn status(cluster: &str, seen_by: &str, network: u8) -> Status {
@@ -199,7 +199,8 @@ mod tests {
         };
         let status = json!({ "cluster": cluster, "healthy": true, "problems": [], "seen_by": seen_by, "position": "1.1",
             "owner": "a", "role": "member", "disk": { "name": "/dev/sdb", "wwid": "", "proof_age_ms": null },
-            "nodes": [node("a", 1, "online"), node("b", 2, "offline"), node("c", 3, "online")], "groups": [] });
+            "nodes": [node("a", 1, "online"), node("b", 2, "offline"), node("c", 3, "online")], "groups": [],
+            "state": "healthy", "summary": [] });
         serde_json::from_value(status).unwrap()
     }
 

@@ -10,7 +10,7 @@ use nix::sys::signal::{SigSet, Signal};
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{HEADING_STYLE, Report};
-use quorum::service::console::{Gateway, GatewaySettings, LINK_LIFE};
+use quorum_service::http::console::{Gateway, GatewaySettings, LINK_LIFETIME};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -61,13 +61,14 @@ impl Args {
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let mut connection = self.connect(context)?;
         let own = self.host.places().socket();
-        let mut settings = GatewaySettings::default();
-        settings.port = self.port.unwrap_or(0);
-        settings.socket = connection
-            .as_ref()
-            .map_or(own, |connection| connection.socket().to_owned());
-        settings.read_only = self.read_only;
-        settings.edit = self.edit;
+        let settings = GatewaySettings {
+            port: self.port.unwrap_or(0),
+            socket: connection
+                .as_ref()
+                .map_or(own, |connection| connection.socket().to_owned()),
+            read_only: self.read_only,
+            edit: self.edit,
+        };
         let gateway = Gateway::start(settings).map_err(|why| {
             let port = self.port.map(|port| format!(":{port}")).unwrap_or_default();
             let message = format!("cannot listen on 127.0.0.1{port}: {why}");
@@ -177,7 +178,7 @@ impl Report for Link {
     fn json(&self) -> Value {
         json!(LinkDocument {
             link: &self.0,
-            expires_in_s: LINK_LIFE.as_secs()
+            expires_in_s: LINK_LIFETIME.as_secs()
         })
     }
 

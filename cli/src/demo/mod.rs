@@ -21,7 +21,7 @@ use qctl_toolkit::common::table::{Column, Table, styled};
 use qctl_toolkit::common::{Context, Run};
 use qctl_toolkit::contest::served::ServedTarget;
 use qctl_toolkit::contest::temp_dir::TempDir;
-use quorum::service::node::{DiskSet, NodeStatus};
+use quorum_api::documents::{DiskSet, Node as NodeStatus};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};

@@ -7,11 +7,12 @@ use crate::resource::guest::check_parameters;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{DETAIL_STYLE, ERROR_STYLE, HEALTHY_STYLE, Report};
 use qctl_toolkit::common::{Context, text_file};
-use quorum::kinds::vm::{self, Definition};
-use quorum::service::node::{Changed, Group};
-use quorum::service::requests::{RedefineGuest, Request, SetResource, Settings};
 use quorum_api::constraints::POSITION_PATTERN;
+use quorum_api::documents::{Changed, Group};
+use quorum_api::requests::{RedefineGuest, Request, SetResource, Settings};
 use quorum_core::kinds::TypeFacts;
+use quorum_resources::kinds::vm;
+use quorum_resources::kinds::vm::Definition;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -159,8 +160,7 @@ impl Define {
             old.map(|old| old.indented()).unwrap_or_default(),
             new.indented(),
         );
-        let keeps_running = self.no_restart
-            || only_labels && super::guest::supports_guest_tracking(&self.change.host)?;
+        let keeps_running = self.no_restart || only_labels;
         if !keeps_running {
             let request = SetResource {
                 group,

@@ -5,11 +5,10 @@ use crate::client::settings::parse_name_value;
 use crate::resource::guest::VM_HELP_COMMAND;
 use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
 use qctl_toolkit::common::text_file;
-use quorum::kinds::Trouble;
-use quorum::kinds::vm::{self, Definition, HandOver};
 use quorum_core::guest::{ADOPT, ORIGIN};
-use quorum_core::level::Level;
 use quorum_core::views::check_name;
+use quorum_resources::kinds::vm::{Definition, HandOver};
+use quorum_resources::kinds::{Trouble, vm};
 use std::path::Path;
 
 pub(crate) fn vm_usage_error(why: Trouble) -> Failure {
@@ -21,13 +20,6 @@ fn libvirt_guest_name(typed: &str) -> Option<&str> {
     let path = Path::new(typed);
     let is_file = path.is_file() || path.extension().is_some_and(|ending| ending == "xml");
     (!is_file && check_name(typed).is_ok()).then_some(typed)
-}
-
-/// Returns whether the cluster's protocol level supports tracking a running guest.
-pub(crate) fn supports_guest_tracking(host: &Host) -> Result<bool, Failure> {
-    let level = host.config("cluster/level")?.into_values().next();
-    let level = level.and_then(|level| level.parse().ok());
-    Ok(level.is_some_and(|level| Level::new(level) >= Level::THREE))
 }
 
 /// The guest specified by the arguments of `--vm`.
@@ -68,8 +60,7 @@ impl NewGuest {
                 format!("{name} is not a file, and importing it as a libvirt guest failed: {why}");
             Failure::usage(message, "virsh list --all")
         })?;
-        let is_returned =
-            crate::client::remote::destination().is_none() && supports_guest_tracking(host)?;
+        let is_returned = crate::client::remote::destination().is_none();
         if is_returned {
             settings.push((ORIGIN.to_owned(), host.status()?.seen_by));
             settings.extend(
@@ -81,9 +72,9 @@ impl NewGuest {
             return Err(Failure::usage(
                 format!(
                     "libvirt guest {name} is running; a running guest can be imported only on its own \
-                     node, at protocol level 3 or later"
+                     node"
                 ),
-                format!("virsh shutdown {name}, or: qctl cluster upgrade"),
+                format!("virsh shutdown {name}, or run this command on that node"),
             ));
         }
         Ok(Self {

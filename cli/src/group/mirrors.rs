@@ -2,9 +2,9 @@
 
 use crate::client::host::Host;
 use qctl_toolkit::common::exit::Failure;
-use quorum::service::requests::Settings;
+use quorum_api::requests::Settings;
 use quorum_core::kinds::{MIRROR, TypeFacts};
-use quorum_resources::kinds::internal::existing_parameters;
+use quorum_resources::kinds::existing_parameters;
 use std::collections::BTreeSet;
 
 /// The first minor number to assign. Other users of DRBD start at 0.

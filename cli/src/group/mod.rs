@@ -17,7 +17,7 @@ use parts::Parts;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::Report;
-use quorum::service::requests::{
+use quorum_api::requests::{
     AdoptGuest, CreateGroup, DeleteGroup, ForgetDisk, HoldGroup, MoveDisplacing, MoveGroup,
     RefillCopy, ReleaseGroup, RenameGroup, RestartGroup, RestoreGroup, Settings, StartGroup,
     StartGroupFrom, StopGroup, StopWithDependents, UnholdGroup,
@@ -363,7 +363,7 @@ impl Args {
             Verb::List(host) => {
                 host.warn_if_stale(context);
                 let reply = status::health::fetch(&host)?;
-                let groups = status::Groups::new(reply.status.groups).with_parents(reply.parents);
+                let groups = status::Groups::new(reply.groups).with_parents(reply.parents);
                 context.output.report(&groups)?;
                 Ok(Exit::Done)
             }
@@ -533,7 +533,7 @@ impl Create {
 fn show(context: &mut Context, name: &str, host: &Host) -> Result<Exit, Failure> {
     host.warn_if_stale(context);
     let reply = status::health::fetch(host)?;
-    let (mut groups, mut parents) = (reply.status.groups, reply.parents);
+    let (mut groups, mut parents) = (reply.groups, reply.parents);
     groups.retain(|group| status::instances::belongs_to(&group.name, name));
     parents.retain(|parent, _| parent == name);
     if groups.is_empty() && parents.is_empty() {

@@ -7,11 +7,11 @@ use crate::client::host::Host;
 use crate::client::settings::parse_name_value;
 use crate::resource::validate_parameters;
 use qctl_toolkit::common::exit::Failure;
-use quorum::service::requests::{NewResource, Settings};
+use quorum_api::requests::{NewResource, Settings};
+use quorum_core::data_disks::{VOLUME_GROUP, activates_volumes, attaches_disks};
 use quorum_core::kinds::{MIRROR, POSTGRESQL, TypeFacts};
-use quorum_core::resource::internal::{VOLUME_GROUP, activates_volumes, attaches_disks, nfs};
-use quorum_resources::kinds::internal::volume_group_of;
-use quorum_resources::kinds::{COMMAND, address, filesystem, ocf, unit, vm};
+use quorum_core::nfs;
+use quorum_resources::kinds::{COMMAND, address, filesystem, ocf, unit, vm, volume_group_of};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 

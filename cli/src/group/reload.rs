@@ -5,7 +5,7 @@ use crate::status::instances::belongs_to;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{HEALTHY_STYLE, Report};
-use quorum::service::requests::{ReloadGroup, Reloaded};
+use quorum_api::requests::{ReloadGroup, Reloaded};
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::time::Duration;

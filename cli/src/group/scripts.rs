@@ -4,8 +4,8 @@
 //! an equivalent one-liner, which uses the shell's `printf` to rebuild the original script.
 
 use qctl_toolkit::common::exit::Failure;
-use quorum::kinds::COMMAND;
-use quorum::kinds::handed_on::detect_from_settings;
+use quorum_resources::kinds::COMMAND;
+use quorum_resources::kinds::handed_on::detect_from_settings;
 use std::collections::BTreeMap;
 
 const SHELLS: [&str; 6] = ["sh", "bash", "dash", "ash", "ksh", "zsh"];

@@ -10,8 +10,8 @@ use crate::client::settings::{normalize, parse_name_value, validate_key_segment}
 use crate::resource::{Resource, resources, set_request};
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{self, Exit, Failure};
-use quorum::service::node::Changed;
-use quorum::service::requests::{SetGroup, SetResource, Settings};
+use quorum_api::documents::Changed;
+use quorum_api::requests::{SetGroup, SetResource, Settings};
 use quorum_api::units::FAILBACK_DAYS;
 use quorum_core::health_check::is_check_setting;
 use quorum_core::kinds::{LAUNCH_PARAMETERS, TypeFacts};

@@ -2,14 +2,13 @@
 
 use super::listen::format_addresses;
 use super::local_seat::LEAVE_HINT;
-use crate::compat::JoinRefusal;
+use crate::node::join_refusal::JoinRefusal;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
 use qctl_toolkit::common::output::SlowNotice;
-use quorum::service::comms::JoinError;
-use quorum::service::founding::FoundingError;
-use quorum::service::invite::Token;
-use quorum_service::membership::founding::internal::present_key;
+use quorum_net::comms::JoinError;
+use quorum_net::invite::Token;
+use quorum_service::membership::founding::{FoundingError, present_key};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::io::{self, IsTerminal, Read, Write};
@@ -106,7 +105,7 @@ fn admission_failure(why: &JoinError) -> Failure {
             };
             Failure::new(Exit::Unsafe, message, next)
         }
-        JoinError::WrongNode(_) | JoinError::TooLong | JoinError::Host(_) | _ => {
+        JoinError::WrongNode(_) | JoinError::TooLong | JoinError::Host(_) => {
             Failure::new(Exit::Unsafe, message, start_over)
         }
     }
@@ -135,7 +134,7 @@ pub(crate) fn founding_failure(why: &FoundingError) -> Failure {
             Exit::CannotOpen,
             "use --from with a copy of the database from another node",
         ),
-        FoundingError::NotInCopy => (
+        FoundingError::NotInReplica => (
             Exit::Unsafe,
             "run the command on a node that is listed in that copy of the database",
         ),

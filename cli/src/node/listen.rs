@@ -1,11 +1,11 @@
 //! A machine's node name and listen addresses.
 
 use qctl_toolkit::common::exit::{Exit, Failure};
-use quorum::service::admin::possible_name;
-use quorum::service::comms;
-use quorum::service::node::Seat;
+use quorum_api::admin::possible_name;
 use quorum_core::database::Key;
+use quorum_net::comms;
 use quorum_net::listen::{interface_addresses, is_missing};
+use quorum_net::seat::Seat;
 use quorum_resources::kinds::address::{HostAddress, on_host};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 

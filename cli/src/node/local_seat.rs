@@ -12,8 +12,10 @@ use super::service_exit::{EXIT_TIMEOUT, ServiceExit};
 use crate::client::host::{Host, QUERY_TIMEOUT};
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
-use quorum::service::node::{Seat, SetAside, Status, forget_if_left};
-use quorum::service::requests::{ForgetCluster, Reseat};
+use quorum_api::documents::Status;
+use quorum_api::requests::{ForgetCluster, Reseat};
+use quorum_net::seat::Seat;
+use quorum_service::membership::leaving::{SetAside, forget_if_left};
 use scsi::disk::Options;
 use std::io;
 use std::time::{Duration, Instant};
@@ -145,7 +147,7 @@ pub(crate) fn disk_has_wwid(context: &Context, disk: &str, wwid: &str) -> bool {
     let found = qctl_toolkit::disk::opening::reject_missing_disk(disk).and_then(|()| {
         qctl_toolkit::disk::opening::open(disk, &context.global, &Options::default())
     });
-    found.is_ok_and(|found| scsi::disk::internal::has_name(&found.identity, wwid))
+    found.is_ok_and(|found| scsi::disk::has_name(&found.identity, wwid))
 }
 
 /// Returns the error for a machine that is already a member of a cluster.
@@ -198,7 +200,7 @@ pub(crate) fn take_new_seat(host: &Host, reseat: &Reseat) -> Result<(), Failure>
         return service::ensure_service_running(host);
     }
     let ready = if reseat.anew {
-        quorum::service::node::set_aside(&state)
+        quorum_service::membership::leaving::set_aside(&state)
     } else {
         Ok(())
     };

@@ -1,8 +1,8 @@
 //! A cluster node's metrics. Each scrape queries the service, as `qctl status` does.
 
 use crate::client::host::Host;
-use quorum::service::requests::GetMetrics;
 use quorum_api::prometheus::node_page;
+use quorum_api::requests::GetMetrics;
 use std::time::Duration;
 
 /// Timeout for a scrape. A healthy service replies quickly from memory, so one that exceeds this

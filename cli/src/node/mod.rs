@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod fence;
+pub(crate) mod join_refusal;
 pub(crate) mod labels;
 pub(crate) mod listen;
 pub(crate) mod local_seat;
@@ -22,7 +23,7 @@ use labels::ReportWithLabels;
 use listen::parse_address;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
-use quorum::service::requests::{
+use quorum_api::requests::{
     ClearNode, EvictNode, LeaveNode, PauseDisplacing, PauseNode, ResumeNode, SetConfig, SetNode,
 };
 

@@ -6,7 +6,7 @@ use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{Report, WARNING_STYLE};
 use qctl_toolkit::common::table::{Column, Table, styled};
-use quorum::service::requests::{AddPower, GetPower, NodePower, PowerDevice, RemovePower};
+use quorum_api::requests::{AddPower, GetPower, NodePower, PowerDevice, RemovePower};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};

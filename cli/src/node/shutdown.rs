@@ -9,7 +9,7 @@ use crate::client::host::Host;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::Report;
-use quorum::monitor::end_everything;
+use quorum_resources::monitor::end_everything;
 use quorum_service::membership::shutdown::{self, Departure, FINAL_STOP_GRACE, LeaveError};
 use schemars::JsonSchema;
 use sd_notify::NotifyState;

@@ -6,7 +6,7 @@ use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::Report;
 use qctl_toolkit::common::table::{Column, Table};
-use quorum::service::requests::{
+use quorum_api::requests::{
     GetWatchdogs, PauseNode, RemoveWatchdog, ResumeNode, SetWatchdog, TestWatchdog, Watchdogs,
 };
 use serde_json::{Value, json};

@@ -3,7 +3,7 @@
 //! A command's program may be installed only on other nodes. This module therefore rejects only
 //! commands that no node could start.
 
-use quorum::kinds::{Outcome, Trouble, argv};
+use quorum_resources::kinds::{Outcome, Trouble, argv};
 use std::collections::BTreeMap;
 use std::env;
 use std::fs::File;

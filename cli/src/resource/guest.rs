@@ -1,10 +1,10 @@
 //! Validates the parameters of a virtual machine.
 
 use qctl_toolkit::common::exit::Failure;
-use quorum::kinds::vm;
-use quorum::service::requests::Settings;
+use quorum_api::requests::Settings;
 use quorum_core::fencing::FencingMethod;
 use quorum_core::guest::with_fencing_method;
+use quorum_resources::kinds::vm;
 
 pub(crate) const VM_HELP_COMMAND: &str = "qctl resource kinds vm";
 

@@ -14,16 +14,16 @@ use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report};
 use qctl_toolkit::common::table::{Column, Table, styled};
-use quorum::kinds;
-use quorum::service::requests::{
+use quorum_api::constraints::RESOURCE_STATES;
+use quorum_api::requests::{
     AddResource, ClearResource, FollowFiles, NewResource, RemoveResource, SetResource, Settings,
     StartResource, StopResource, UnfollowFiles,
 };
-use quorum_api::constraints::RESOURCE_STATES;
 use quorum_core::fencing::FencingMethod;
 use quorum_core::kinds::TypeFacts;
 use quorum_core::views::configured_name;
 use quorum_core::views::is_resource_setting;
+use quorum_resources::kinds;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -384,7 +384,7 @@ impl Resource {
 /// Returns the resources of all groups, including the parents of instances.
 pub(crate) fn resources(host: &Host) -> Result<Vec<Resource>, Failure> {
     let reply = crate::status::health::fetch(host)?;
-    let groups = reply.status.groups;
+    let groups = reply.groups;
     let values = host.config("groups")?;
     let parents = reply
         .parents

@@ -3,9 +3,11 @@
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{HEADING_STYLE, Report};
 use qctl_toolkit::common::table::{Column, Table};
-use quorum::kinds::description::{Description, Parameter};
-use quorum::kinds::{Outcome, Place, ResourceTypeInfo, kinds, look_up_type, ocf, program};
 use quorum_core::kinds::{Runtime, TypeFacts};
+use quorum_resources::kinds::description::{Description, Parameter};
+use quorum_resources::kinds::{
+    Outcome, Place, ResourceTypeInfo, kinds, look_up_type, ocf, program,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};

@@ -8,7 +8,7 @@ use crate::client::host::Host;
 use crate::client::reads::Read;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
-use quorum::service::requests::{CancelRoll, GetRoll, HaltRoll, RetryRoll, RollState, SkipInRoll};
+use quorum_api::requests::{CancelRoll, GetRoll, HaltRoll, RetryRoll, RollState, SkipInRoll};
 
 /// `qctl roll`.
 #[derive(clap::Args, Debug)]

@@ -7,7 +7,7 @@ use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE};
 use qctl_toolkit::common::table::{Column, Table};
-use quorum::service::requests::{GetRoll, RollState, RollStatus};
+use quorum_api::requests::{GetRoll, RollState, RollStatus};
 use quorum_core::ids::Position;
 use serde_json::{Value, json};
 use std::io::{self, Write};

@@ -4,7 +4,7 @@ use crate::client::change::Change;
 use clap::builder::PossibleValuesParser;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
-use quorum::service::requests::StartRoll;
+use quorum_api::requests::StartRoll;
 use quorum_core::roll::Reboot;
 
 #[derive(clap::Args, Debug)]

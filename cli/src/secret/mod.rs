@@ -8,7 +8,7 @@ use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{ERROR_STYLE, Report};
 use qctl_toolkit::common::table::{Column, Table, styled};
-use quorum::service::requests::{GetSecrets, RemoveSecret, SecretList, SetSecret};
+use quorum_api::requests::{GetSecrets, RemoveSecret, SecretList, SetSecret};
 use quorum_core::views::check_name;
 use serde_json::{Value, json};
 use std::io::{self, Write};

@@ -4,12 +4,10 @@
 use super::report::{PropertyViolation, SimulationResults};
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::{Context, Run, clock};
-use quorum_core::arbitration::internal::{InternalGuard, InternalGuards};
-use quorum_core::arbitration::{Guards, Mode};
-use quorum_sim::arbitration::internal::{FurtherCounts, set_guards};
-use quorum_sim::plan::{FixedParameters, NODES_MAX};
-use quorum_sim::run::Campaign;
-use quorum_sim::transitions;
+use quorum_core::arbitration::{Guard, Guards, Mode};
+use quorum_disk_sim::arbitration::plan::{FixedParameters, NODES_MAX};
+use quorum_disk_sim::arbitration::run::Campaign;
+use quorum_disk_sim::arbitration::transitions;
 use scsi::logical_unit::Behaviour;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
@@ -38,7 +36,7 @@ Examples:
       ten million simulated seconds, a million changes of owner and ten million
       faults; also fails if a transition was taken fewer than 100 times
 
-The fault model is described at the top of quorum/sim/src/arbitration/faults.rs.
+The fault model is at the top of quorum/disk-sim/src/arbitration/faults.rs.
 Exits with status 0, or 36 if a property was violated. In that case, the seed
 and timeline of the failing world are printed.")]
 pub(crate) struct Args {
@@ -62,15 +60,15 @@ pub(crate) struct Args {
     long: bool,
     /// Switch this guard off, to see which fault it prevents
     #[arg(long, value_name = "GUARD", value_parser = parse_guard)]
-    without: Option<InternalGuard>,
+    without: Option<Guard>,
 }
 
-fn parse_guard(name: &str) -> Result<InternalGuard, String> {
-    let all = InternalGuard::ALL.iter().copied();
+fn parse_guard(name: &str) -> Result<Guard, String> {
+    let all = Guard::ALL.iter().copied();
     all.clone()
         .find(|guard| guard.name() == name)
         .ok_or_else(|| {
-            let names: Vec<_> = all.map(InternalGuard::name).collect();
+            let names: Vec<_> = all.map(Guard::name).collect();
             format!("valid guards: {}", names.join(", "))
         })
 }
@@ -93,14 +91,11 @@ impl Run for Args {
             nodes: self.nodes,
             behaviour: self.behaviour,
             mode: self.mode,
-            guards: Guards::ALL_ON,
+            guards: self.without.map_or(Guards::ALL_ON, Guards::all_but),
         };
         let began = clock::since_boot();
         let mut last_progress = began;
         let mut campaign = Campaign::new(seed, asked, true);
-        if let Some(guard) = self.without {
-            set_guards(&mut campaign, InternalGuards::all_but(guard));
-        }
         let mut failed = None;
         while failed.is_none() && !self.is_done(&campaign) {
             failed = campaign.next_run().err().map(PropertyViolation::of);
@@ -122,7 +117,7 @@ impl Run for Args {
             nodes: self.nodes,
             behaviour: self.behaviour,
             mode: self.mode,
-            without: self.without.map(InternalGuard::name),
+            without: self.without.map(Guard::name),
             runs: campaign.runs(),
             counts: campaign.counts.clone(),
             took: clock::since_boot().saturating_sub(began),
@@ -173,8 +168,8 @@ impl Args {
             }
         }
         // Only SAN worlds take most of these, and a hostile disk has none.
-        let further = FurtherCounts::of(&campaign.counts);
-        for (name, count) in further.turns.iter().filter(|_| further.san.worlds > 0) {
+        let (turns, san) = (campaign.counts.turns(), &campaign.counts.san_worlds);
+        for (name, count) in turns.iter().filter(|_| san.played > 0) {
             if *count < LONG_RUN_TRANSITIONS_MIN {
                 rare.push(format!("{name}: taken {count} times"));
             }

@@ -1,7 +1,6 @@
 //! `qctl sim cluster`: simulates many whole clusters from one seed, and runs every checker after
 //! every step.
 
-use crate::compat;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
 use qctl_toolkit::common::table::{Column, Table};
@@ -130,7 +129,7 @@ impl Run for Args {
             if one_fault {
                 cluster::one_fault(seed, Guards::default(), with_timeline)
             } else if self.mixed {
-                cluster::internal::run_mixed(seed, with_timeline)
+                cluster::run_mixed(seed, with_timeline)
             } else if let Some(nodes) = self.large_size(seed) {
                 cluster::run_large(seed, nodes, Guards::default(), with_timeline)
             } else if self.honest_disk {
@@ -232,7 +231,7 @@ impl SimulationResults {
 
     fn faults(&self) -> u64 {
         let faults = self.counts.iter();
-        let faults = faults.filter(|(what, _)| compat::is_fault_counter(what));
+        let faults = faults.filter(|(what, _)| what.starts_with("fault: "));
         faults.map(|(_, count)| count).sum()
     }
 

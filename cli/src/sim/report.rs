@@ -1,15 +1,13 @@
 //! The statistics of an arbitration simulation, as text and JSON.
 
-use crate::compat::TimelineEntry;
 use qctl_toolkit::common::output::{
     DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report,
 };
 use qctl_toolkit::common::schema::ModeName;
 use qctl_toolkit::common::table::{Column, Table};
 use quorum_core::arbitration::Mode;
-use quorum_sim::arbitration::internal::{FurtherCounts, Limits};
-use quorum_sim::counts::Counts;
-use quorum_sim::run::Outcome;
+use quorum_disk_sim::arbitration::counts::Counts;
+use quorum_disk_sim::arbitration::run::Outcome;
 use schemars::JsonSchema;
 use scsi::logical_unit::Behaviour;
 use serde::{Serialize, Serializer};
@@ -170,12 +168,12 @@ struct Worlds {
     limits: BTreeMap<&'static str, u64>,
 }
 
-impl From<Limits> for Worlds {
-    fn from(limits: Limits) -> Self {
+impl From<&quorum_disk_sim::arbitration::Worlds> for Worlds {
+    fn from(limits: &quorum_disk_sim::arbitration::Worlds) -> Self {
         Self {
-            played: limits.worlds,
+            played: limits.played,
             excused: limits.excused,
-            limits: limits.by_name,
+            limits: limits.by_limit.clone(),
         }
     }
 }
@@ -229,7 +227,6 @@ impl Report for SimulationResults {
             }
         }
         let (faults, guards) = (counts.faults(), counts.guards());
-        let further = FurtherCounts::of(counts);
         let document = Document {
             seed: self.seed.to_string(),
             nodes: self.nodes,
@@ -284,11 +281,11 @@ impl Report for SimulationResults {
             }),
             excuses: counts.excuses(),
             without: self.without,
-            san_worlds: further.san.into(),
-            storm_worlds: further.storms.into(),
-            san_faults: further.san_faults,
-            pauses_survived: further.pauses_survived,
-            inner_transitions: Tally(further.turns),
+            san_worlds: (&counts.san_worlds).into(),
+            storm_worlds: (&counts.storm_worlds).into(),
+            san_faults: counts.san_faults.clone(),
+            pauses_survived: counts.pauses_survived,
+            inner_transitions: Tally(counts.turns()),
         };
         json!(document)
     }
@@ -375,7 +372,7 @@ impl SimulationResults {
             page,
             "{} promised pauses survived; {} host stalls reported to owners; {} worlds recovered, the slowest in {} ms; \
              smallest margin to the predicted bound: {}.{} %\n",
-            FurtherCounts::of(counts).pauses_survived,
+            counts.pauses_survived,
             counts.stalls,
             counts.healed,
             to_millis(counts.healed_longest),
@@ -386,17 +383,19 @@ impl SimulationResults {
 
     fn write_tables(&self, page: &mut dyn Write) -> io::Result<()> {
         let counts = &self.counts;
-        let further = FurtherCounts::of(counts);
         let faults = counts.faults().into_iter();
         let faults = faults.map(|(kind, count)| (kind.name(), count));
-        write_tally(page, "faults", faults.chain(further.san_faults))?;
+        write_tally(page, "faults", faults.chain(counts.san_faults.clone()))?;
         write_tally(page, "exceptions allowed by the checkers", counts.excuses())?;
-        for (kind, limits) in [("SAN worlds", further.san), ("storms", further.storms)] {
-            let (worlds, excused) = (limits.worlds, limits.excused);
+        for (kind, limits) in [
+            ("SAN worlds", &counts.san_worlds),
+            ("storms", &counts.storm_worlds),
+        ] {
+            let (worlds, excused) = (limits.played, limits.excused);
             let heading = format!("{worlds} {kind}, of which a documented limit excuses {excused}");
-            write_tally(page, &heading, limits.by_name)?;
+            write_tally(page, &heading, limits.by_limit.clone())?;
         }
-        write_tally(page, "transitions within a stage", further.turns)?;
+        write_tally(page, "transitions within a stage", counts.turns())?;
         for mode in [Mode::Persistent, Mode::Spc2] {
             let taken = counts.transitions(mode);
             if taken.is_empty() {
@@ -440,4 +439,23 @@ fn write_tally(
         table.row(&[&name, &count]);
     }
     table.write(page)
+}
+
+/// The kind of a line in the timeline of a simulated arbitration.
+enum TimelineEntry {
+    Violation,
+    Detail,
+    Event,
+}
+
+impl TimelineEntry {
+    fn of(line: &str) -> Self {
+        if line.contains("VIOLATED") {
+            Self::Violation
+        } else if line.contains("!!") || line.contains("    ") {
+            Self::Detail
+        } else {
+            Self::Event
+        }
+    }
 }

@@ -5,9 +5,9 @@ use super::findings::Findings;
 use super::network_advice;
 use super::profile_advice;
 use super::quorum_advice::{self, is_unexpectedly_offline};
-use quorum::service::node::{Condition, Group, NodeStatus, Status};
-use quorum::service::requests::{RollState, RollStatus};
-use quorum_core::internal::Kind;
+use quorum_api::documents::{Condition, Group, Node as NodeStatus, Status};
+use quorum_api::requests::{RollState, RollStatus};
+use quorum_core::conditions::Kind;
 use quorum_core::views::configured_name;
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ const GROUPS_MAX: usize = 3;
 /// Returns the next steps, one per line, most useful first.
 pub(super) fn next_steps(
     status: &Status,
-    findings: &Findings,
+    findings: &Findings<'_>,
     roll: Option<&RollStatus>,
 ) -> Vec<String> {
     let mut steps = Vec::new();
@@ -27,7 +27,7 @@ pub(super) fn next_steps(
     if status.healthy {
         return resume.collect();
     }
-    let is_log_refused = findings.conditions.iter().flatten().any(|one| {
+    let is_log_refused = findings.0.conditions.iter().any(|one| {
         one.kind == Kind::LogDamaged.name()
             && one
                 .details
@@ -40,7 +40,7 @@ pub(super) fn next_steps(
 "only if none has it: stop qctl everywhere, then qctl cluster recover on the node with the newest copy".to_owned(),
 ];
     }
-    let mut conditions = findings.conditions.iter().flatten();
+    let mut conditions = findings.0.conditions.iter();
     if let Some(step) = conditions.find_map(|one| shut_out_step(status, one)) {
         let stay_out = "if it is to stay out instead: qctl node leave && systemctl disable qctl";
         return vec![step, stay_out.to_owned()];
@@ -70,7 +70,7 @@ pub(super) fn next_steps(
             "repair a network link of {own}: qctl network list   (for the other nodes, run qctl status on one of them)"
         )];
     }
-    let mut conditions = findings.conditions.iter().flatten();
+    let mut conditions = findings.0.conditions.iter();
     if let Some(change) = conditions.find(|one| profile_advice::is_open_change(one)) {
         return profile_advice::steps(status, change, slow_disk_step(findings));
     }
@@ -168,7 +168,7 @@ pub(super) fn next_steps(
 }
 
 /// Returns a step if the owner keeps losing the disk. It wins it back before any challenger can.
-fn unstable_owner_step(status: &Status, findings: &Findings) -> Option<String> {
+fn unstable_owner_step(status: &Status, findings: &Findings<'_>) -> Option<String> {
     let owner = status.owner.as_ref()?;
     let is_successor = |node: &NodeStatus| node.name != *owner && node.state == "online";
     (findings.has(Kind::OwnerUnstable, owner) && status.nodes.iter().any(is_successor)).then(|| {
@@ -217,11 +217,11 @@ fn names_to_unhold(groups: &[Group]) -> BTreeSet<&str> {
         .collect()
 }
 
-fn has_reason(findings: &Findings, node: &str, reason: &str) -> bool {
+fn has_reason(findings: &Findings<'_>, node: &str, reason: &str) -> bool {
     findings.with_reason(reason).any(|one| one.subject == node)
 }
 
-fn offline_node_step(findings: &Findings, roll: Option<&RollStatus>, name: &str) -> String {
+fn offline_node_step(findings: &Findings<'_>, roll: Option<&RollStatus>, name: &str) -> String {
     let running = roll.filter(|roll| roll.state != RollState::Halted);
     let mut turns = running.into_iter().flat_map(|roll| &roll.nodes);
     if turns.any(|turn| turn.name == name && turn.stage == "reboot") {
@@ -256,7 +256,7 @@ fn offline_node_step(findings: &Findings, roll: Option<&RollStatus>, name: &str)
 }
 
 /// Returns the two choices for each group that an eviction has left a single node.
-fn narrowed_steps(findings: &Findings) -> Vec<String> {
+fn narrowed_steps(findings: &Findings<'_>) -> Vec<String> {
     let narrowed = findings.with_reason("narrowed").filter_map(|one| {
         Some((
             configured_name(&one.subject),
@@ -275,7 +275,7 @@ fn narrowed_steps(findings: &Findings) -> Vec<String> {
 }
 
 /// Returns the commands that end a hold of the cluster, and start stopped resources again.
-fn maintenance_steps(status: &Status, findings: &Findings) -> impl Iterator<Item = String> {
+fn maintenance_steps(status: &Status, findings: &Findings<'_>) -> impl Iterator<Item = String> {
     let unhold = status
         .hold
         .iter()
@@ -298,7 +298,7 @@ fn maintenance_steps(status: &Status, findings: &Findings) -> impl Iterator<Item
     unhold.chain(start.into_iter().take(GROUPS_MAX))
 }
 
-fn slow_disk_step(findings: &Findings) -> Option<String> {
+fn slow_disk_step(findings: &Findings<'_>) -> Option<String> {
     let profile = findings
         .first(Kind::DiskSlow)?
         .details
@@ -311,7 +311,7 @@ fn slow_disk_step(findings: &Findings) -> Option<String> {
     })
 }
 
-fn certificate_step(findings: &Findings) -> Option<String> {
+fn certificate_step(findings: &Findings<'_>) -> Option<String> {
     let reason = findings.first(Kind::Certificate)?.details.get("reason");
     let step = if reason.is_some_and(|reason| reason == "https-not-served") {
         "correct that node's address, or choose another network or port: qctl access open --help"
@@ -324,8 +324,7 @@ fn certificate_step(findings: &Findings) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::Findings;
-    use crate::status::health::split;
-    use quorum::service::node::{HealthState, Status};
+    use quorum_api::documents::Status;
     use serde_json::{Value, json};
 
     fn node(name: &str, state: &str, leaving: bool) -> Value {
@@ -340,27 +339,26 @@ mod tests {
     fn status(owner: Option<&str>, problems: &[&str], nodes: &[Value], groups: &[Value]) -> Status {
         let status = json!({ "cluster": "alpha", "healthy": problems.is_empty(), "problems": problems, "seen_by": "a", "position": "1.1",
             "owner": owner, "role": "member", "disk": { "name": "/dev/sdb", "wwid": "", "proof_age_ms": null },
-            "nodes": nodes, "groups": groups });
+            "nodes": nodes, "groups": groups, "state": "degraded", "summary": [] });
         serde_json::from_value(status).unwrap()
     }
 
     fn steps_for(reply: Value) -> Vec<String> {
-        let mut reply = serde_json::from_value(reply).unwrap();
-        let findings = Findings::take_from(&mut reply);
-        super::next_steps(&reply.status, &findings, None)
+        let status = serde_json::from_value(reply).unwrap();
+        super::next_steps(&status, &Findings(&status), None)
     }
 
-    /// Returns the advice for a service that sends no conditions.
+    /// Returns the advice for a status without conditions.
     fn next_steps(status: &Status) -> Vec<String> {
         steps_for(json!(status))
     }
 
     /// Returns the advice for `reply` with one condition of `subject`, or of the cluster if empty.
     fn steps_with(mut reply: Value, kind: &str, subject: &str, details: &Value) -> String {
-        let subject_type = if subject.is_empty() {
-            "cluster"
-        } else {
-            "node"
+        let subject_type = match subject {
+            "" => "cluster",
+            "db" => "group",
+            _ => "node",
         };
         reply["conditions"] = json!([{ "kind": kind, "subject_type": subject_type,
             "subject": subject, "status": "true", "severity": "degraded", "since": "", "text": "?",
@@ -475,46 +473,19 @@ mod tests {
     }
 
     #[test]
-    fn reply_of_an_old_service_gets_a_state() {
-        let state_of = |problems: &[&str], state: &str| {
-            let old = status(Some("a"), problems, &[], &[group("db", state, "")]);
-            let (_, health) = split(serde_json::from_value(json!(old)).unwrap());
-            assert_eq!(health.summary, problems);
-            health.state
-        };
-        assert_eq!(state_of(&[], "online"), HealthState::Healthy);
-        assert_eq!(state_of(&["b is offline"], "online"), HealthState::Degraded);
-        assert_eq!(state_of(&["db has failed"], "failed"), HealthState::Down);
-    }
-
-    #[test]
     fn node_without_quorum_disk_advises_leaving_others_off() {
-        let problems = [
-            "the quorum disk /dev/sdb does not answer, and this machine runs without it: nothing keeps another one from running the same",
-            "b is offline",
-            "db has nowhere to go",
-            "web has nowhere to go",
-        ];
-        let nodes = [node("a", "online", false), node("b", "offline", false)];
-        let alone = status(Some("a"), &problems, &nodes, &[]);
-        let steps = next_steps(&alone);
+        let steps = steps_with(without_b(Some("a")), "runs-without-disk", "", &json!({}));
         assert_eq!(
             steps,
-            ["bring /dev/sdb back. Until then LEAVE ALL OTHER MACHINES OFF"]
+            "bring /dev/sdb back. Until then LEAVE ALL OTHER MACHINES OFF"
         );
     }
 
     #[test]
     fn isolated_node_advises_repairing_its_own_link() {
-        let problem = "no network leads to this machine, so it cannot reach the other nodes: check its \
-            cables and its switch";
-        let nodes = [node("a", "online", false), node("b", "unknown", false)];
-        let steps = next_steps(&status(None, &[problem], &nodes, &[]));
-        assert_eq!(steps.len(), 1);
-        assert!(
-            steps[0].starts_with("repair a network link of a"),
-            "{steps:?}"
-        );
+        let steps = steps_with(without_b(None), "isolated", "a", &json!({}));
+        assert!(steps.starts_with("repair a network link of a"), "{steps}");
+        assert_eq!(steps.lines().count(), 1);
     }
 
     #[test]
@@ -581,8 +552,9 @@ mod tests {
             "{steps:?}"
         );
         let bound = [group("db", "online", "is online on a")];
-        let steps = next_steps(&status(Some("a"), &["db has nowhere to go"], &[], &bound));
-        assert!(steps[0].starts_with("qctl why db "), "{steps:?}");
+        let reply = json!(status(Some("a"), &["?"], &[], &bound));
+        let steps = steps_with(reply, "no-failover-target", "db", &json!({}));
+        assert!(steps.starts_with("qctl why db "), "{steps}");
         let left = status(None, &["?"], &[node("a", "online", true)], &groups);
         let steps = next_steps(&left);
         assert_eq!(steps, ["qctl cluster start   (rejoins the cluster)"]);

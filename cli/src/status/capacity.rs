@@ -2,7 +2,7 @@
 
 use super::findings::Findings;
 use qctl_toolkit::common::table::Table;
-use quorum::service::node::{NodeStatus, Status};
+use quorum_api::documents::{Node as NodeStatus, Status};
 use quorum_core::views::memory_text;
 
 /// Describes how much of a node's capacity its groups use, for the node's line in `status`.
@@ -24,7 +24,7 @@ pub(super) fn usage(node: &NodeStatus) -> Option<String> {
 
 /// Shows whether the remaining nodes could take over the groups of any one failed node. The section
 /// is empty unless the cluster tracks capacity.
-pub(super) fn failover_section(status: &Status, findings: &Findings) -> Table {
+pub(super) fn failover_section(status: &Status, findings: &Findings<'_>) -> Table {
     let mut table = Table::section("ROOM", &[]);
     if !status.nodes.iter().any(|node| node.room.is_some()) {
         return table;

@@ -4,14 +4,13 @@
 use super::findings::Findings;
 use super::layout::{Layout, Urgency, tally};
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::compat::status::is_empty_copy;
 use crate::status::format_duration_ms;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE};
 use qctl_toolkit::common::report::Merged;
 use qctl_toolkit::common::table::{Column, Table, styled};
-use quorum::service::node::Group;
-use quorum::service::requests::{DataCopy, GetCopies};
+use quorum_api::documents::Group;
+use quorum_api::requests::{DataCopy, GetCopies};
 use quorum_core::views::Resource;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -92,7 +91,7 @@ impl GroupCopies {
     }
 
     /// Returns the next step for each group that needs an operator before it can run or write.
-    pub(super) fn next_steps(&self, groups: &[Group], findings: &Findings) -> Vec<String> {
+    pub(super) fn next_steps(&self, groups: &[Group], findings: &Findings<'_>) -> Vec<String> {
         let step = |group: &Group| {
             let copies = self.copies.iter().filter(|copy| copy.group == group.name);
             let is_doubted = copies
@@ -206,4 +205,9 @@ impl<R: Report> Report for WithCopies<R> {
         self.0.text(page)?;
         self.1.write_section(Layout::full(), page)
     }
+}
+
+/// Returns whether the `why` of a copy, which nodes exchange as text, says that it has no data.
+fn is_empty_copy(why: &str) -> bool {
+    why.contains("empty")
 }

@@ -6,8 +6,8 @@ use qctl_toolkit::common::exit::Exit;
 use qctl_toolkit::common::output::DETAIL_STYLE;
 use qctl_toolkit::common::screen::Screen;
 use qctl_toolkit::common::table::{Table, styled};
-use quorum::service::node::{Group, Status};
-use quorum::service::requests::{FailedOutput, GetHistory, GetOutput, Outage};
+use quorum_api::documents::{Group, Status};
+use quorum_api::requests::{FailedOutput, GetHistory, GetOutput, Outage};
 use quorum_core::history::Kind;
 use quorum_core::kinds::TypeFacts;
 use schemars::JsonSchema;
@@ -94,7 +94,7 @@ impl CapturedOutput {
                 let is_failed = resource.is_some_and(|one| {
                     one.state == "failed" || output.from_check && one.check_failure().is_some()
                 });
-                is_failed || crate::compat::status::blames(group, &output.resource)
+                is_failed || group.why.contains(&format!(" {}: ", output.resource))
             })
         });
         printed.outputs.truncate(SHOWN_RESOURCES_MAX);

@@ -5,7 +5,7 @@ use crate::client::host::Host;
 use qctl_toolkit::common::exit::Failure;
 use qctl_toolkit::common::output::WARNING_STYLE;
 use qctl_toolkit::common::table::{Column, Table, styled};
-use quorum::service::node::{Group, GroupFencing};
+use quorum_api::documents::{Group, GroupFencing};
 use quorum_core::fencing::FencingMethod;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,49 +1,15 @@
-//! The conditions and the groups' facts in a status, from a service of any version.
+//! The conditions and the groups' facts in a status.
 
-use crate::compat;
-use quorum::service::node::{Condition, Group, GroupFacts, StatusWithHealth};
-use quorum_core::internal::{Kind, Severity};
-use schemars::JsonSchema;
-use serde::Serialize;
-use std::collections::{BTreeMap, BTreeSet};
+use quorum_api::documents::{Condition, Group, GroupFacts, Status};
+use quorum_core::conditions::{Kind, Severity};
+use std::collections::BTreeSet;
 
-#[derive(Serialize, JsonSchema)]
-pub(super) struct Findings {
-    /// The conditions, the worst first. Absent for a service up to version 0.1.3.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) conditions: Option<Vec<Condition>>,
-    /// The worst condition in one line, unless the cluster is healthy.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) headline: Option<String>,
-    /// The facts behind `why`, for each group that has any.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    group_facts: BTreeMap<String, GroupFacts>,
-    /// The estimates for an earlier version, which are not printed.
-    #[serde(skip)]
-    estimated_conditions: Vec<Condition>,
-    #[serde(skip)]
-    estimated_facts: BTreeMap<String, GroupFacts>,
-}
+pub(super) struct Findings<'a>(pub(super) &'a Status);
 
-impl Findings {
-    pub(super) fn take_from(reply: &mut StatusWithHealth) -> Self {
-        let old = reply.conditions.is_none().then_some(&reply.status);
-        Self {
-            estimated_conditions: old.map(compat::status::conditions).unwrap_or_default(),
-            estimated_facts: old.map(compat::status::group_facts).unwrap_or_default(),
-            conditions: reply.conditions.take(),
-            headline: reply.headline.take(),
-            group_facts: std::mem::take(&mut reply.group_facts),
-        }
-    }
-
+impl<'s> Findings<'s> {
     /// Returns the conditions that keep the cluster from being healthy.
     fn problems(&self) -> impl Iterator<Item = &Condition> {
-        let all = self
-            .conditions
-            .iter()
-            .flatten()
-            .chain(&self.estimated_conditions);
+        let all = self.0.conditions.iter();
         all.filter(|one| one.severity != Severity::Warning.name())
     }
 
@@ -66,13 +32,13 @@ impl Findings {
 
     /// Returns the changes that are queued on the responding node.
     pub(super) fn queued(&self) -> impl Iterator<Item = &Condition> {
-        let all = self.conditions.iter().flatten();
+        let all = self.0.conditions.iter();
         all.filter(|one| one.kind == Kind::ChangeQueued.name())
     }
 
     /// Returns the groups that have any condition other than the lack of a failover target.
-    pub(super) fn flagged_groups(&self) -> BTreeSet<&str> {
-        let all = self.conditions.iter().flatten();
+    pub(super) fn flagged_groups(&self) -> BTreeSet<&'s str> {
+        let all = self.0.conditions.iter();
         all.filter(|one| one.subject_type == "group" && one.kind != Kind::NoFailoverTarget.name())
             .map(|one| one.subject.as_str())
             .collect()
@@ -84,10 +50,7 @@ impl Findings {
     }
 
     pub(super) fn facts(&self, group: &Group) -> Option<&GroupFacts> {
-        let name = &group.name;
-        self.group_facts
-            .get(name)
-            .or(self.estimated_facts.get(name))
+        self.0.group_facts.get(&group.name)
     }
 
     /// Returns the groups that have a problem. Where the service has shortened its list, a group's

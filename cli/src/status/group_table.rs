@@ -5,8 +5,8 @@ use super::layout::{LIST_ALL, Layout, Urgency, tally};
 use super::{CheckSettings, failed_resource_name, has_failing_check, has_warning};
 use qctl_toolkit::common::output::{ERROR_STYLE, HEALTHY_STYLE};
 use qctl_toolkit::common::table::{Column, Table, styled};
-use quorum::service::node::Group;
-use quorum_core::kinds::internal::client_address;
+use quorum_api::documents::Group;
+use quorum_core::kinds::client_address;
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
@@ -79,7 +79,7 @@ impl GroupTable<'_> {
 
     fn add_group(&self, table: &mut Table, group: &Group, is_wrong: bool) {
         let mut text = state_text(&indented(&group.why), is_wrong);
-        if group.held && !crate::compat::status::names_hold(group) {
+        if group.held {
             text += "  held";
         }
         let no_target = lacks_standby(group).then(|| styled(ERROR_STYLE, "NO TARGET"));

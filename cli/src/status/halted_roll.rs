@@ -1,6 +1,6 @@
 //! The advice for a roll that has halted.
 
-use quorum::service::requests::{RollState, RollStatus};
+use quorum_api::requests::{RollState, RollStatus};
 
 /// Returns the operator's choices if the roll has halted.
 pub(crate) fn next_steps(roll: &RollStatus) -> Vec<String> {

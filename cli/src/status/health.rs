@@ -1,19 +1,12 @@
-//! Fetches the status together with the service's verdict on it.
+//! Fetches the status, and shows the service's verdict on it.
 
 use crate::client::host::{Host, QUERY_TIMEOUT};
 use qctl_toolkit::common::exit::Failure;
-use quorum::service::node::{Health, Status, StatusWithHealth};
-use quorum::service::requests::GetHealth;
+use quorum_api::documents::{Health, Status};
+use quorum_api::requests::GetStatus;
 
-pub(crate) fn fetch(host: &Host) -> Result<StatusWithHealth, Failure> {
-    host.ask(&GetHealth::default(), QUERY_TIMEOUT)
-}
-
-pub(super) fn split(reply: StatusWithHealth) -> (Status, Health) {
-    let health = reply
-        .health
-        .unwrap_or_else(|| crate::compat::status::health(&reply.status));
-    (reply.status, health)
+pub(crate) fn fetch(host: &Host) -> Result<Status, Failure> {
+    host.ask(&GetStatus::default(), QUERY_TIMEOUT)
 }
 
 /// Returns the headline, if the service has sent one, and then the rest of the summary.

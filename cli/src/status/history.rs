@@ -7,7 +7,7 @@ use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, Report};
 use qctl_toolkit::common::screen::Screen;
 use qctl_toolkit::common::table::{Column, Table, styled};
-use quorum::service::requests::{GetHistory, GroupHistory, History, Outage};
+use quorum_api::requests::{GetHistory, GroupHistory, History, Outage};
 use quorum_core::history::span_text;
 use serde_json::{Value, json};
 use std::io::{self, Write};

@@ -1,7 +1,7 @@
 //! Prints a group with instances as one line, followed by the instances that need attention.
 
 use super::{failed_resource_name, has_warning};
-use quorum::service::node::{Group, ParentGroup, Resource};
+use quorum_api::documents::{Group, ParentGroup, Resource};
 use quorum_core::views::configured_name;
 use std::collections::BTreeMap;
 

@@ -35,12 +35,11 @@ use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report};
 use qctl_toolkit::common::screen::Screen;
 use qctl_toolkit::common::table::{Column, Table, styled};
-use quorum::kinds::handed_on::detect_from_settings;
-use quorum::service::node::{Group, Health, NodeStatus, Resource, Status, StatusWithHealth};
-use quorum::service::requests::RollStatus;
+use quorum_api::documents::{Group, Node as NodeStatus, Resource, Status};
 use quorum_core::health_check::is_check_setting;
 use quorum_core::kinds::TypeFacts;
 use quorum_disks::WithVoterWarning;
+use quorum_resources::kinds::handed_on::detect_from_settings;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -95,7 +94,7 @@ impl Args {
         let mut reply = health::fetch(&self.host)?;
         let (mut failed, mut printed) = (Vec::new(), CapturedOutput::default());
         loop {
-            let status = &reply.status;
+            let status = &reply;
             if failures(status) != failed {
                 (failed, printed) = (
                     failures(status),
@@ -119,7 +118,7 @@ impl Args {
     }
 
     /// Fetches the next status, retrying because the service may be restarting.
-    fn fetch_next_status(&self, context: &mut Context) -> StatusWithHealth {
+    fn fetch_next_status(&self, context: &mut Context) -> Status {
         loop {
             match health::fetch(&self.host) {
                 Ok(status) => return status,
@@ -129,32 +128,20 @@ impl Args {
         }
     }
 
-    fn build_report(&self, mut reply: StatusWithHealth, printed: CapturedOutput) -> impl Report {
-        let fencing = std::mem::take(&mut reply.fencing);
-        let findings = Findings::take_from(&mut reply);
-        let roll = reply.roll.take();
-        let profile = reply.profile.take();
-        let parents = std::mem::take(&mut reply.parents);
-        let (status, health) = health::split(reply);
+    fn build_report(&self, status: Status, printed: CapturedOutput) -> impl Report {
         let disk = status.disk.name.clone();
         let copies = GroupCopies::fetch(&self.host, &status.groups);
-        let verdict = verdict::table(&status, &health, findings.headline.as_deref());
+        let verdict = verdict::table(&status, &status.health, status.headline.as_deref());
         let screen = Screen::of_stdout();
         let is_brief = screen.is_terminal()
             && !self.all
-            && instances::rows(&status.groups, &parents, false).len() > ENTRIES_MAX;
+            && instances::rows(&status.groups, &status.parents, false).len() > ENTRIES_MAX;
         let page = WithVoterWarning::new(
             StatusReport {
                 layout: Layout { screen, is_brief },
                 status,
                 printed,
                 copies,
-                health,
-                findings,
-                fencing,
-                roll,
-                profile,
-                parents,
             },
             &self.host,
             &disk,
@@ -168,12 +155,6 @@ struct StatusReport {
     status: Status,
     printed: CapturedOutput,
     copies: GroupCopies,
-    health: Health,
-    findings: Findings,
-    fencing: fencing::Fencing,
-    roll: Option<RollStatus>,
-    profile: Option<String>,
-    parents: Parents,
 }
 
 /// The cluster, as one node sees it.
@@ -182,23 +163,9 @@ pub(crate) struct StatusDocument<'a> {
     #[serde(flatten)]
     status: &'a Status,
     #[serde(flatten)]
-    health: &'a Health,
-    #[serde(flatten)]
-    findings: &'a Findings,
-    #[serde(flatten)]
     output: &'a CapturedOutput,
     #[serde(flatten)]
     copies: &'a GroupCopies,
-    /// What each group's failover waits for, by group name.
-    fencing: &'a fencing::Fencing,
-    /// The roll, while it is running or halted.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    roll: Option<&'a RollStatus>,
-    /// The timing profile. Absent for a service up to version 0.1.4.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    profile: Option<&'a str>,
-    /// The groups that have instances, by name.
-    parents: &'a Parents,
 }
 
 impl Report for StatusReport {
@@ -209,14 +176,8 @@ impl Report for StatusReport {
     fn json(&self) -> Value {
         json!(StatusDocument {
             status: &self.status,
-            health: &self.health,
-            findings: &self.findings,
             output: &self.printed,
             copies: &self.copies,
-            parents: &self.parents,
-            fencing: &self.fencing,
-            profile: self.profile.as_deref(),
-            roll: self.roll.as_ref()
         })
     }
 
@@ -229,7 +190,7 @@ impl Report for StatusReport {
             screen.write_line(page, "HELD      ", &text)?;
             writeln!(page)?;
         }
-        if let Some(roll) = &self.roll {
+        if let Some(roll) = &self.status.roll {
             screen.write_line(page, "ROLL      ", &roll.summary)?;
             writeln!(page)?;
         }
@@ -237,22 +198,22 @@ impl Report for StatusReport {
         writeln!(page)?;
         let groups = GroupTable {
             groups: &status.groups,
-            parents: &self.parents,
+            parents: &self.status.parents,
             details: None,
-            flagged: self.findings.flagged_groups(),
+            flagged: Findings(status).flagged_groups(),
             layout,
         };
         groups.write(page)?;
-        capacity::failover_section(status, &self.findings).write_paragraph(screen, page)?;
+        capacity::failover_section(status, &Findings(status)).write_paragraph(screen, page)?;
         self.copies.write_section(layout, page)?;
-        fencing::section(&self.fencing, layout).write_paragraph(screen, page)?;
+        fencing::section(&self.status.fencing, layout).write_paragraph(screen, page)?;
         quorum_disks::write_section(status, screen, page)?;
-        if let Some(profile) = &self.profile {
+        if let Some(profile) = &self.status.profile {
             screen.write_line(page, "PROFILE   ", profile)?;
         }
         self.printed.write(screen, page)?;
         let mut queued = Table::section("QUEUED", &[]);
-        for change in self.findings.queued() {
+        for change in Findings(status).queued() {
             queued.row(&[&change.text]);
             if let Some(more) = change.more {
                 queued.row(&[&format!("and {more} more")]);
@@ -266,21 +227,22 @@ impl Report for StatusReport {
 impl StatusReport {
     fn next_section(&self) -> Table {
         let status = &self.status;
-        let mut steps = next_steps(status, &self.findings, self.roll.as_ref());
+        let mut steps = next_steps(status, &Findings(status), self.status.roll.as_ref());
         // These steps confirm or override something, for which a cut-off node's view is no basis.
         if status.owner.is_some() {
             steps = [
-                fencing::next_steps(&self.fencing, &status.groups),
-                self.roll
+                fencing::next_steps(&self.status.fencing, &status.groups),
+                self.status
+                    .roll
                     .as_ref()
                     .map(halted_roll::next_steps)
                     .unwrap_or_default(),
                 steps,
-                self.copies.next_steps(&status.groups, &self.findings),
+                self.copies.next_steps(&status.groups, &Findings(status)),
             ]
             .concat();
         }
-        if self.findings.queued().next().is_some() {
+        if Findings(status).queued().next().is_some() {
             steps.push("qctl cluster cancel   (withdraws the changes that were not sent)".into());
         }
         if self.layout.is_brief && steps.len() > ENTRIES_MAX {

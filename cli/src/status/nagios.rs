@@ -3,7 +3,7 @@
 use super::health;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{Colour, Output};
-use quorum::service::node::{HealthState, StatusWithHealth};
+use quorum_api::documents::{HealthState, Status};
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -33,7 +33,7 @@ pub(crate) fn report_usage_error(error: &clap::Error) -> ExitCode {
 /// Prints the line. A status that could not be fetched is `UNKNOWN`.
 pub(crate) fn report(
     output: &mut Output,
-    fetched: Result<StatusWithHealth, Failure>,
+    fetched: Result<Status, Failure>,
 ) -> Result<Exit, Failure> {
     let (code, line) = match fetched {
         Ok(reply) => describe(reply),
@@ -43,9 +43,8 @@ pub(crate) fn report(
     Ok(Exit::Command(code))
 }
 
-fn describe(mut reply: StatusWithHealth) -> (u8, String) {
-    let headline = reply.headline.take();
-    let (status, health) = health::split(reply);
+fn describe(status: Status) -> (u8, String) {
+    let (headline, health) = (status.headline, status.health);
     // A headline that is shortened would only repeat the beginning of a line.
     let headline = headline.filter(|line| health.summary.contains(line));
     let lines = Vec::from_iter(health::lines(headline.as_deref(), &health));

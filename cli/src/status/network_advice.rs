@@ -1,18 +1,18 @@
 //! The next steps in `qctl status` for a lost address, link or network.
 
 use super::findings::Findings;
-use quorum::service::node::{Condition, Status};
-use quorum_core::internal::Kind;
+use quorum_api::documents::{Condition, Status};
+use quorum_core::conditions::Kind;
 use std::collections::BTreeSet;
 
-fn conditions(findings: &Findings) -> impl Iterator<Item = &Condition> {
-    let all = findings.conditions.iter().flatten();
+fn conditions<'a>(findings: &Findings<'a>) -> impl Iterator<Item = &'a Condition> {
+    let all = findings.0.conditions.iter();
     all.filter(|one| one.kind == Kind::NetworkLost.name())
 }
 
 /// Returns the only next step if this node has lost an address, and reaches no other node. The
 /// steps for offline nodes would then mislead.
-pub(super) fn cut_off_step(status: &Status, findings: &Findings) -> Option<String> {
+pub(super) fn cut_off_step(status: &Status, findings: &Findings<'_>) -> Option<String> {
     let own = &status.seen_by;
     let mut others = status.nodes.iter().filter(|node| node.name != *own);
     if others.any(|node| ["online", "paused"].contains(&node.state.as_str())) {
@@ -26,7 +26,7 @@ pub(super) fn cut_off_step(status: &Status, findings: &Findings) -> Option<Strin
 }
 
 /// Returns a step for each replaced address and each broken network.
-pub(super) fn steps(findings: &Findings) -> BTreeSet<String> {
+pub(super) fn steps(findings: &Findings<'_>) -> BTreeSet<String> {
     let step = |one: &Condition| {
         let node = &one.subject;
         if let Some(command) = adoption_command(one) {
@@ -56,7 +56,7 @@ pub(super) fn steps(findings: &Findings) -> BTreeSet<String> {
 }
 
 /// Returns whether the cluster has recorded an address for `node` that its machine does not have.
-pub(super) fn has_wrong_address(findings: &Findings, node: &str) -> bool {
+pub(super) fn has_wrong_address(findings: &Findings<'_>, node: &str) -> bool {
     conditions(findings).any(|one| one.subject == node && texts(one, "listens").is_some())
 }
 

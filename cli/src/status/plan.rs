@@ -1,14 +1,13 @@
 //! `qctl plan`: predicts the effect of a failure, using the cluster's real planner.
 
-use super::fencing::Fencing;
 use crate::client::host::{Host, QUERY_TIMEOUT};
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{ERROR_STYLE, Report};
-use quorum::service::node::{Condition, Plan, PlanWithFencing};
-use quorum::service::requests::{Method, PlanDiskFails, PlanNetworkFails, PlanNodeFails, Request};
+use quorum_api::documents::Plan;
+use quorum_api::requests::{PlanDiskFails, PlanNetworkFails, PlanNodeFails};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::time::Duration;
@@ -68,45 +67,24 @@ Examples:
 impl Args {
     /// Prints the prediction.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let PlanWithFencing {
-            plan,
-            fencing,
-            conditions,
-            remarks,
-            ..
-        } = match self.what {
-            What::Node { node, host } => {
-                host.ask(&WithFencing(PlanNodeFails { node }), QUERY_TIMEOUT)
+        let plan = match self.what {
+            What::Node { node, host } => host.ask(&PlanNodeFails { node }, QUERY_TIMEOUT),
+            What::Network { network, on, host } => {
+                host.ask(&PlanNetworkFails { network, on }, QUERY_TIMEOUT)
             }
-            What::Network { network, on, host } => host.ask(
-                &WithFencing(PlanNetworkFails { network, on }),
-                QUERY_TIMEOUT,
-            ),
-            What::Disk { host } => host.ask(&WithFencing(PlanDiskFails {}), QUERY_TIMEOUT),
+            What::Disk { host } => host.ask(&PlanDiskFails {}, QUERY_TIMEOUT),
         }?;
-        if let Some(worst) = conditions.first().filter(|_| !context.output.is_json()) {
+        if let Some(worst) = plan
+            .conditions
+            .first()
+            .filter(|_| !context.output.is_json())
+        {
             let note = format!("the cluster is not healthy (qctl status): {}", worst.text);
             context.output.message(&note);
         }
-        context.output.report(&Forecast {
-            plan,
-            fencing,
-            conditions,
-            remarks,
-        })?;
+        context.output.report(&Forecast { plan })?;
         Ok(Exit::Done)
     }
-}
-
-/// The request `R`, with a response type that includes the fencing.
-#[derive(Serialize, Deserialize)]
-#[serde(transparent)]
-struct WithFencing<R>(R);
-
-impl<R: Request<Answer = Plan>> Request for WithFencing<R> {
-    const METHOD: Method = R::METHOD;
-    const PATH: &'static str = R::PATH;
-    type Answer = PlanWithFencing;
 }
 
 /// The predicted effect of a failure.
@@ -114,22 +92,13 @@ impl<R: Request<Answer = Plan>> Request for WithFencing<R> {
 pub(crate) struct Forecast {
     #[serde(flatten)]
     plan: Plan,
-    /// What the failover of each affected group waits for, by group name.
-    #[serde(skip_serializing_if = "Fencing::is_empty")]
-    fencing: Fencing,
-    /// The conditions that make the cluster unhealthy already.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    conditions: Vec<Condition>,
-    /// Further effects of the failure, and what the prediction assumes.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    remarks: Vec<String>,
 }
 
 impl Forecast {
     /// Returns the wait for the next owner, which the plan's times include and the fencing's do not.
     fn takeover_delay(&self) -> Option<Duration> {
         let delays = self.plan.groups.iter().filter_map(|fate| {
-            let fencing_ms = self.fencing.get(&fate.group)?.after_ms?;
+            let fencing_ms = self.plan.fencing.get(&fate.group)?.after_ms?;
             Some(fate.after_ms?.saturating_sub(fencing_ms))
         });
         delays.min().filter(|ms| *ms > 0).map(Duration::from_millis)
@@ -147,11 +116,11 @@ impl Report for Forecast {
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
         writeln!(page, "if {}:", self.plan.what)?;
-        for remark in &self.remarks {
+        for remark in &self.plan.remarks {
             writeln!(page, "  {remark}")?;
         }
         if self.plan.groups.is_empty() {
-            if !self.remarks.is_empty() {
+            if !self.plan.remarks.is_empty() {
                 return writeln!(page, "  running groups continue");
             }
             return writeln!(page, "  nothing changes for any group");
@@ -165,7 +134,7 @@ impl Report for Forecast {
                 (Some(to), _) => {
                     write!(page, "  {}  {from} -> {to}", placement.group)?;
                     match placement.after_ms.map(Duration::from_millis) {
-                        Some(after) => match self.fencing.get(&placement.group) {
+                        Some(after) => match self.plan.fencing.get(&placement.group) {
                             Some(fencing) => writeln!(page, "   fencing: {}", fencing.text)?,
                             None => writeln!(page, "   after about {after:.1?}")?,
                         },

@@ -1,9 +1,9 @@
 //! The next steps in `qctl status` during a change of the profile, which all else waits for.
 
 use super::quorum_advice::steps_without_owner;
-use quorum::service::node::{Condition, Status};
-use quorum_core::internal::Kind;
-use quorum_core::times::internal::Profile;
+use quorum_api::documents::{Condition, Status};
+use quorum_core::conditions::Kind;
+use quorum_core::times::Profile;
 
 /// Returns whether `condition` is a change that restricts the whole cluster, and not one node.
 pub(super) fn is_open_change(condition: &Condition) -> bool {

@@ -4,9 +4,9 @@ use super::findings::Findings;
 use super::network_advice::has_wrong_address;
 use super::quorum_disks::display_name;
 use qctl_toolkit::common::words::quoted;
-use quorum::service::hosted::{DiskName, HostKind};
-use quorum::service::node::{NodeStatus, SetDisk, Status};
-use quorum_core::internal::Kind;
+use quorum_api::documents::{Node as NodeStatus, SetDisk, Status};
+use quorum_core::conditions::Kind;
+use quorum_net::hosted::{DiskName, HostKind};
 
 fn unresponsive_disks(status: &Status) -> impl Iterator<Item = &SetDisk> {
     let disks = status.disks.iter().flat_map(|set| &set.list);
@@ -17,7 +17,7 @@ fn unresponsive_disks(status: &Status) -> impl Iterator<Item = &SetDisk> {
 /// quorum disk.
 pub(super) fn steps_with_owner(
     status: &Status,
-    findings: &Findings,
+    findings: &Findings<'_>,
 ) -> impl Iterator<Item = String> {
     unresponsive_disks(status).filter_map(move |one| {
         let disk = quoted(display_name(&one.disk));
@@ -50,8 +50,8 @@ pub(super) fn steps_with_owner(
 }
 
 /// Returns the steps for a cluster without an owner, after the cure for a failed rehearsal.
-pub(super) fn steps_for_takeover(status: &Status, findings: &Findings) -> Vec<String> {
-    let mut conditions = findings.conditions.iter().flatten();
+pub(super) fn steps_for_takeover(status: &Status, findings: &Findings<'_>) -> Vec<String> {
+    let mut conditions = findings.0.conditions.iter();
     let cure = conditions.find_map(|one| {
         // A fault that names a path leaves another one that works.
         let path = one.details.get("path").and_then(serde_json::Value::as_str);

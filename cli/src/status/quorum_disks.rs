@@ -4,9 +4,9 @@ use crate::client::host::{Host, QUERY_TIMEOUT};
 use qctl_toolkit::common::output::{ERROR_STYLE, Report};
 use qctl_toolkit::common::screen::Screen;
 use qctl_toolkit::common::table::{Column, Table, styled};
-use quorum::service::hosted::DiskName;
-use quorum::service::node::{DiskSet, Status};
-use quorum::service::requests::{GetHostedDisks, HostedDisks};
+use quorum_api::documents::{DiskSet, Status};
+use quorum_api::requests::{GetHostedDisks, HostedDisks};
+use quorum_net::hosted::DiskName;
 use serde_json::Value;
 use std::io::{self, Write};
 

@@ -5,8 +5,8 @@ use qctl_toolkit::common::output::Report;
 use qctl_toolkit::common::report::Merged;
 use qctl_toolkit::common::screen::Screen;
 use qctl_toolkit::common::table::Table;
-use quorum::service::documents::Versions;
-use quorum::service::requests::GetVersions;
+use quorum_api::documents::Versions;
+use quorum_api::requests::GetVersions;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -24,8 +24,7 @@ pub(crate) struct UnfinishedUpgrade {
 }
 
 impl<R> ReportWithUpgradeNotes<R> {
-    /// Wraps `page` with notes on an unfinished upgrade. Adds no notes if the service is at
-    /// protocol level 1, which cannot report versions.
+    /// Wraps `page` with notes on an unfinished upgrade.
     pub(crate) fn new(page: R, host: &Host) -> Self {
         let versions = host.ask(&GetVersions::default(), QUERY_TIMEOUT).ok();
         let versions = versions.filter(|versions| !versions.notes.is_empty());

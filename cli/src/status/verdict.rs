@@ -6,7 +6,7 @@ use qctl_toolkit::common::output::{
 };
 use qctl_toolkit::common::screen::Screen;
 use qctl_toolkit::common::table::{Column, Table, styled};
-use quorum::service::node::{Health, HealthState, Status};
+use quorum_api::documents::{Health, HealthState, Status};
 use serde_json::Value;
 use std::io::{self, Write};
 

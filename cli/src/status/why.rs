@@ -13,10 +13,10 @@ use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{DETAIL_STYLE, HEADING_STYLE, Report, WARNING_STYLE};
 use qctl_toolkit::common::screen::Screen;
 use qctl_toolkit::common::table::{Column, Table, styled};
-use quorum::service::events::Event;
-use quorum::service::node::{Condition, ParentGroup, Status, StatusWithHealth};
-use quorum::service::requests::GetEvents;
-use quorum_core::internal::Kind;
+use quorum_api::documents::{Condition, ParentGroup, Status};
+use quorum_api::requests::GetEvents;
+use quorum_core::conditions::Kind;
+use quorum_service::base::journal::Event;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -73,15 +73,9 @@ pub(crate) struct Args {
 impl Args {
     /// Prints the explanation.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let mut reply = super::health::fetch(&self.host)?;
-        let findings = Findings::take_from(&mut reply);
-        let StatusWithHealth {
-            status,
-            mut fencing,
-            roll,
-            parents,
-            ..
-        } = reply;
+        let status = super::health::fetch(&self.host)?;
+        let (findings, roll, parents) = (Findings(&status), &status.roll, &status.parents);
+        let mut fencing = status.fencing.clone();
         let events = self.host.stream_replies(&GetEvents::default())?;
         let mut events: Vec<Event> = events.collect::<Result<_, _>>()?;
         events.dedup_by(|event, before| crate::events::is_repeated_failure(event, before));
@@ -109,7 +103,7 @@ impl Args {
             fencing,
             printed,
             problems: status.problems,
-            conditions: findings.conditions,
+            conditions: Some(status.conditions),
             reasons,
         })?;
         Ok(Exit::Done)
@@ -118,7 +112,7 @@ impl Args {
 
 /// Returns the nodes and groups that have problems. Nodes come first, because their problems affect
 /// groups.
-fn names_with_problems(status: &Status, findings: &Findings) -> Vec<String> {
+fn names_with_problems(status: &Status, findings: &Findings<'_>) -> Vec<String> {
     let nodes = status.nodes.iter();
     let nodes =
         nodes.filter(|node| node.state == "offline" || findings.is_kept_from_disk(&node.name));
@@ -364,7 +358,7 @@ impl Report for Reasons {
 #[cfg(test)]
 mod tests {
     use super::related_events;
-    use quorum::service::events::Event;
+    use quorum_service::base::journal::Event;
     use std::collections::BTreeSet;
 
     fn event(number: u64, kind: &str, of: &[&str], text: &str) -> Event {

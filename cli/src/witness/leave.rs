@@ -4,8 +4,8 @@ use crate::client::host::Host;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{HEALTHY_STYLE, Report};
-use quorum::service::hosted::witness;
-use quorum_service::membership::witness::internal::leave;
+use quorum_service::membership::witness;
+use quorum_service::membership::witness::leave_and_wait;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -50,7 +50,7 @@ impl Args {
                     "qctl witness leave --yes",
                 ));
             }
-            leave(&places).map_err(|why| {
+            leave_and_wait(&places).map_err(|why| {
                 let message = format!("cannot remove the witness: {why}");
                 Failure::new(
                     Exit::CannotOpen,

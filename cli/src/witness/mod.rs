@@ -15,16 +15,18 @@ use qctl_toolkit::common::interrupt::Interrupts;
 use qctl_toolkit::common::output::{ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, SlowNotice};
 use qctl_toolkit::common::table::{Column, Table, styled};
 use qctl_toolkit::disk::plan::Consent;
-use quorum::service::founding::{Founding, FoundingError, LogOnDisk, Recovery};
-use quorum::service::hosted::witness::{self, Witness, WitnessSeat, WitnessStatus};
-use quorum::service::node::ServeError;
-use quorum::service::requests::{DeleteConfig, GetHostedDisks, HostedDisks};
-use quorum_arbiter::internal::memory;
-use quorum_arbiter::internal::process_name::own_program;
+use quorum_api::requests::{DeleteConfig, GetHostedDisks, HostedDisks};
+use quorum_arbiter::process::memory;
+use quorum_arbiter::process::process_name::own_program;
 use quorum_net::listen::is_missing;
-use quorum_service::membership::founding::internal::present_key;
+use quorum_service::base::ServeError;
+use quorum_service::membership::founding::{
+    Founding, FoundingError, LogOnDisk, Recovery, present_key,
+};
+use quorum_service::membership::witness;
+use quorum_service::membership::witness::{Witness, WitnessSeat, WitnessStatus};
 use schemars::JsonSchema;
-use scsi::internal::files::{Readers, append_for};
+use scsi::host::files::{Readers, append_for};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};

@@ -2,10 +2,10 @@
 //! command may keep running once the node no longer owns the disk.
 
 use super::world::*;
-use crate::keeper::guard::{
+use crate::lateness::retry_if_late;
+use crate::processes::{
     guard_of, remove_guard, signal_all, stop_all_that_match_qctl, until_guard_has_listed,
 };
-use crate::lateness::retry_if_late;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::io::{Read, Write};

@@ -2,8 +2,8 @@
 //! device and mke2fs, and report a skip otherwise.
 
 use super::world::{RunningProcess, World, depose_owner, is_alive, until, until_dead};
-use crate::keeper::guard::remove_guard;
 use crate::lateness::retry_if_late;
+use crate::processes::remove_guard;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

@@ -82,7 +82,7 @@ fn interrupted_move_is_finished_without_overwriting_the_copy() {
         qlog::Fencing::Proved(Arc::new(Hook(proof))),
     );
     let format = qlog::Format::for_region(1 << 20, 4096).unwrap();
-    qlog::internal::move_log(&old, &new, format, claim, &mut |_| {}).unwrap();
+    qlog::maintenance::move_log(&old, &new, format, claim, &mut |_| {}).unwrap();
     drop(old);
 
     assert_contender_is_refused(&world, &option_for(&world, "new"), "run it again");

@@ -4,7 +4,7 @@
 use super::world::{RunningProcess, WAIT_TIMEOUT, World};
 use crate::lateness::retry_if_late;
 use nix::sys::signal::Signal;
-use qlog::internal::{Claimant, Observations, record_term};
+use qlog::maintenance::{Claimant, Observations, record_term};
 use quorum_arbiter::lun::Lun;
 use serde_json::Value;
 use std::os::unix::fs::FileExt;

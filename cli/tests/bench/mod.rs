@@ -1,6 +1,7 @@
 //! End-to-end tests of `qctl bench`: the output matches its schema, the HTML page is
 //! self-contained, and real disks are protected.
 
+#[cfg(feature = "cluster")]
 mod cluster;
 mod failures;
 mod pauses;

@@ -3,7 +3,7 @@
 use crate::curl::send;
 use crate::fixtures::access::{address, grant_token, open_https_access, post, request, with_token};
 use crate::world::{World, until};
-use quorum::service::requests::{May, Method, ROUTES};
+use quorum_api::requests::{May, Method, ROUTES};
 use serde_json::json;
 use std::io::{BufRead, BufReader};
 use std::net::TcpStream;

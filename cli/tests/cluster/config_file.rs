@@ -1,10 +1,10 @@
 //! Tests the configuration file, and the plans for applying it, against in-memory databases.
 
-use quorum::service::configuration::{Configuration, PlanningState, verb_of};
-use quorum::service::requests::ConfigPlan;
+use quorum_api::requests::ConfigPlan;
 use quorum_core::change::Change;
 use quorum_core::database::{Database, Effect, Value};
-use quorum_core::placement::{Clock, ObservedNode, Seen};
+use quorum_core::placement::{Clock, Facts, NodeFacts};
+use quorum_service::requests::configuration::{Configuration, PlanningState, verb_of};
 use std::fmt::Write;
 use std::path::Path;
 
@@ -58,15 +58,15 @@ fn single_node_database() -> Database {
     with_values(&Database::new(), &values)
 }
 
-fn observed_state() -> Seen {
-    let member = ObservedNode {
+fn observed_state() -> Facts {
+    let member = NodeFacts {
         member: true,
-        ..ObservedNode::default()
+        ..NodeFacts::default()
     };
-    Seen {
+    Facts {
         owner: "a".into(),
         nodes: [("a".into(), member)].into(),
-        ..Seen::default()
+        ..Facts::default()
     }
 }
 

@@ -87,11 +87,4 @@ fn profile_is_shown_and_apply_reports_a_different_one() {
     assert!(set("medium --dry-run").done()["no_failover_s"].as_u64() > Some(0));
     set("hasty").refused(1, "there is no profile");
     set("medium retry=no").refused(1, "together with other settings");
-    let create = format!(
-        "cluster create beta --name b --address {} --profile medium --level 4",
-        world.address("b")
-    );
-    world
-        .run_line("b", &create)
-        .refused(1, "needs protocol level 5");
 }

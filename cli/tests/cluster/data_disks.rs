@@ -4,8 +4,8 @@
 use crate::fixtures::data_disks::{is_reserved, lun};
 use crate::fixtures::mount::{LoopDevice, create_files_group, loop_device, unshare_mounts};
 use crate::world::{Target, World, until};
-use quorum_core::resource::internal::{Disk, Policy};
-use quorum_resources::kinds::internal::{GroupFence, in_parallel};
+use quorum_core::data_disks::{Disk, Policy};
+use quorum_resources::kinds::{GroupFence, in_parallel};
 use std::time::Instant;
 
 /// Creates the group `files` on node `b`.
@@ -226,7 +226,7 @@ fn a_data_disk_whose_paths_disagree_is_refused_despite_any_consent() {
     world.run_line("a", "group stop files").done();
     world.until_stored("a");
     let replica = std::fs::read(world.file("a/state/database")).unwrap();
-    let replica = quorum::service::store::read(&replica, None).unwrap();
+    let replica = quorum_service::base::store::read(&replica, None).unwrap();
     let views = replica.database().views();
     let policy = |lacks_aptpl| Policy::for_defect(views, &views.groups["files"], lacks_aptpl);
     assert_eq!(policy(true), Policy::Accept);

@@ -3,7 +3,7 @@
 
 use crate::fixtures::configuring::apply;
 use crate::world::{World, until};
-use quorum::kinds::vm::Definition;
+use quorum_resources::kinds::vm::Definition;
 
 #[test]
 fn status_and_the_plan_say_whether_the_loss_of_a_node_can_be_absorbed() {

@@ -31,7 +31,7 @@ fn a_wrong_clock_fails_a_command_whose_end_is_a_time_of_day() {
     world.shift_clock("c", 24 * 3600);
     let (address, disk) = (world.address("a"), &world.disk);
     let create = format!("cluster create alpha --name a --address {address} --disk {disk}");
-    let create = format!("{create} {} --level 5 --yes", world.profile_option);
+    let create = format!("{create} {} --yes", world.profile_option);
     world.run_line("a", &create).done();
     for host in ["b", "c"] {
         world.join(host, host, &world.invite("a", &[])).done();
@@ -41,14 +41,10 @@ fn a_wrong_clock_fails_a_command_whose_end_is_a_time_of_day() {
         ("b", "3h", "ends that much too early"),
         ("c", "1h", "ends that much too late"),
     ] {
-        let hold = world.run_line(host, &format!("cluster hold --for {span}"));
-        hold.missed_its_goal(&format!("the hold {effect}"));
-        world.run_line(host, "cluster unhold").done();
         let grant = world.run_line(host, &format!("access grant ci --may look --for {span}"));
         grant.missed_its_goal(&format!("token ci {effect}"));
         world.run_line(host, "access revoke ci").done();
     }
-    world.run_line("a", "cluster hold --for 1h").done();
     // Two hours matter little to a token of a hundred.
     let long = "access grant ci --may look --for 100h";
     world.run_line("b", long).done();

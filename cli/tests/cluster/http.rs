@@ -6,7 +6,7 @@ use crate::world::World;
 use serde_json::Value;
 
 #[test]
-fn events_are_resumed_by_number_and_released_paths_answer_as_they_did() {
+fn events_are_resumed_by_number_and_paths_without_the_version_reach_the_same_handlers() {
     let world = World::cluster(&["a"]);
     world.create_workload("a", "web").done();
     let all = get(&world, "/v1/events?follow=false").text;
@@ -19,12 +19,9 @@ fn events_are_resumed_by_number_and_released_paths_answer_as_they_did() {
     assert_eq!(next["number"], last + 1);
 
     get(&world, "/v1/events?after=x").expect_status(400);
-    assert_eq!(
-        get(&world, "/events?after=x").expect_status(200)["number"],
-        1
-    );
+    get(&world, "/events?after=x").expect_status(400);
     get(&world, "/v1/nothing").expect_status(404);
-    get(&world, "/nothing").expect_status(400);
+    get(&world, "/nothing").expect_status(404);
     send(unix_socket_request(&world, "a", "/v1/status").args(["--request", "PUT"]))
         .expect_status(405);
     assert_eq!(

@@ -3,12 +3,13 @@
 use crate::service_in_process;
 use crate::world::{World, until};
 use nix::unistd::{User, geteuid};
-use quorum::service::founding::{
-    DiskError, Founding, FoundingError, LocalNode, Overwrite, Recovery, prepare_disk,
-};
-use quorum::service::node::{Places, Seat};
+use quorum_arbiter::host::node_files::Places;
 use quorum_core::arbitration::Mode;
 use quorum_core::times::Profile;
+use quorum_net::seat::Seat;
+use quorum_service::membership::founding::{
+    DiskError, Founding, FoundingError, LocalNode, Overwrite, Recovery, prepare_disk,
+};
 use scsi::disk::Options;
 use std::fs::DirBuilder;
 use std::io::Write;

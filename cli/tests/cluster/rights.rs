@@ -1,6 +1,6 @@
 //! What each right allows a token to request, read and occupy.
 
-use quorum::service::requests::{AccessRequirement as Need, Method, ROUTES};
+use quorum_api::requests::{AccessRequirement as Need, Method, ROUTES};
 
 /// The right of every route, stated a second time so that none is chosen or changed by accident.
 /// Whatever can run a command, discard data or reveal a secret needs `Administer`.

@@ -1,10 +1,12 @@
 //! An example of the low-level API: it founds or joins a cluster, and runs the service in its own
 //! process with `qctl` as the monitor.
 
-use quorum::service::founding::{self, Founding, LocalNode, Overwrite, prepare_disk};
-use quorum::service::node::{Places, Service};
+use quorum_arbiter::host::node_files::Places;
 use quorum_core::arbitration::Mode;
 use quorum_core::times::Profile;
+use quorum_service::membership::founding;
+use quorum_service::membership::founding::{Founding, LocalNode, Overwrite, prepare_disk};
+use quorum_service::runtime::Service;
 use scsi::disk::Options;
 use std::error::Error;
 use std::path::Path;

@@ -4,7 +4,7 @@ use crate::fixtures::stalls::Stalls;
 use crate::namespace::shell;
 use crate::world::World;
 use quorum_core::arbitration::Mode;
-use quorum_core::times::internal::Profile;
+use quorum_core::times::Profile;
 use std::process::Command;
 use std::time::Duration;
 use time::macros::datetime;

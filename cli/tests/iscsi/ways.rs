@@ -2,10 +2,10 @@
 //! option that names a risk.
 
 use super::world::{Hosts, RunningProcess, own_target_name};
-use quorum::arbiter::{Arbiter, ArbiterEvent, Settings};
 use quorum::election::{Election, State, StateError};
-use quorum_core::arbitration::{Config, Event, Mode, NodeNumber};
-use quorum_core::times::internal::Profile;
+use quorum_arbiter::arbiter::{Arbiter, ArbiterEvent, Settings};
+use quorum_protocol::arbitration::{Config, Event, Mode, NodeNumber};
+use quorum_protocol::times::Profile;
 use scsi::disk::{Options, Purpose};
 use scsi::reservation::{Key, ReservationType};
 use scsi::{Access, SharedDisk};
@@ -140,7 +140,10 @@ fn a_name_that_leads_to_another_disk() {
 
 fn cross(hazard: Hazard) {
     let mismatches = std::thread::scope(|scope| {
-        let threads = WAYS.map(|way| scope.spawn(move || mismatch(hazard, way)));
+        let ways = WAYS
+            .into_iter()
+            .filter(|way| cfg!(feature = "cluster") || *way != Way::Cluster);
+        let threads = Vec::from_iter(ways.map(|way| scope.spawn(move || mismatch(hazard, way))));
         Vec::from_iter(threads.into_iter().filter_map(|it| it.join().unwrap()))
     });
     assert!(mismatches.is_empty(), "{mismatches:#?}");

@@ -1,9 +1,9 @@
 //! Tests crashes and hangs of a group's monitor, its keeper process, or one after the other.
 
-use super::guard::remove_guard;
-use super::world::{World, distant_deadline, freezer_options, parent, state, until, until_dead};
+use super::world::{World, distant_deadline, freezer_options, parent};
+use crate::processes::{remove_guard, state, until, until_dead};
 use nix::sys::signal::{Signal, kill};
-use quorum::monitor::{MonitorUpdate, State};
+use quorum_resources::monitor::{MonitorUpdate, State};
 
 #[test]
 fn groups_die_with_their_monitor_and_restart_under_the_next() {

@@ -1,7 +1,8 @@
 //! Starting, freezing, thawing and stopping.
 
-use super::world::{Service, World, deadline_in_ms, distant_deadline, freezer_options, until_dead};
-use quorum::monitor::{ClientError, Refusal, State};
+use super::world::{Service, World, deadline_in_ms, distant_deadline, freezer_options};
+use crate::processes::until_dead;
+use quorum_resources::monitor::{ClientError, Refusal, State};
 use std::time::Duration;
 
 #[test]

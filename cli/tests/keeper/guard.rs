@@ -2,76 +2,15 @@
 
 use super::shutdown::run_on_host;
 use super::sick_host::is_frozen;
-use super::world::{
-    Service, World, deadline_in_ms, distant_deadline, freezer_options, parent, state, until,
-    until_dead,
+use super::world::{Service, World, deadline_in_ms, distant_deadline, freezer_options, parent};
+use crate::processes::{
+    guard_of, signal_all, state, stop_all_that_match_qctl, until, until_dead,
+    until_guard_has_listed,
 };
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
-use quorum::monitor::State;
-use quorum_arbiter::keeper::{children, descendants};
 use quorum_core::Instant;
-use std::fs::{self, read_to_string};
-use std::os::unix::fs::MetadataExt;
-use std::time::Duration;
-
-/// Waits until `program` has a guard that is ready, and returns it.
-pub(crate) fn guard_of(program: Pid) -> Pid {
-    until("a guard", || {
-        children(program).into_iter().find(|pid| {
-            let stat = read_to_string(format!("/proc/{pid}/stat"));
-            stat.is_ok_and(|stat| stat.contains("(cmd-guard) S"))
-        })
-    })
-}
-
-/// Kills the guard of a stopped program, which cannot replace it.
-pub(crate) fn remove_guard(program: Pid, stop_program: impl FnOnce()) {
-    let guard = guard_of(program);
-    stop_program();
-    kill(guard, Signal::SIGKILL).unwrap();
-    until_dead(guard.as_raw());
-}
-
-/// Stops `program` and those of its descendants whose name or executable is `qctl`. Returns them.
-pub(crate) fn stop_all_that_match_qctl(program: Pid) -> Vec<Pid> {
-    guard_of(program);
-    let file = |path: &str| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
-    let matches = |pid: &Pid| {
-        let name = read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-        name.contains("qctl")
-            || file(&format!("/proc/{pid}/exe")) == file(env!("CARGO_BIN_EXE_qctl"))
-    };
-    let all = [program].into_iter().chain(descendants(program));
-    let matching: Vec<Pid> = all.filter(matches).collect();
-    assert!(matching.len() >= 2, "{matching:?}");
-    signal_all(&matching, Signal::SIGSTOP);
-    for pid in &matching {
-        test_support::wait_until_stopped(pid.as_raw());
-    }
-    matching
-}
-
-/// Sends a signal to each process, and to the program last.
-pub(crate) fn signal_all(processes: &[Pid], signal: Signal) {
-    for pid in processes.iter().rev() {
-        kill(*pid, signal).unwrap();
-    }
-}
-
-/// Gives the guard time to list the processes of a command without a cgroup, which it does once a
-/// second. It has done so when it has read more twice.
-pub(crate) fn until_guard_has_listed(program: Pid) {
-    let guard = guard_of(program);
-    let reads = || read_to_string(format!("/proc/{guard}/io")).unwrap();
-    std::thread::sleep(Duration::from_secs(1));
-    for _ in 0..2 {
-        let before = reads();
-        until("a pass of the guard", || {
-            (reads() != before && state(guard.as_raw()) == Some('S')).then_some(())
-        });
-    }
-}
+use quorum_resources::monitor::State;
+use std::fs::read_to_string;
 
 /// Starts a group whose work is done by a detached grandchild, and returns that process.
 fn start_daemon(world: &World, service: &Service, until: Instant) -> i32 {
@@ -173,7 +112,7 @@ fn late_guard_spares_the_group_of_the_next_monitor() {
     let guard = guard_of(world.monitor_pid());
     // The kernel would resume a stopped process whose parent dies, so the guard only falls behind
     // in a cgroup.
-    let Some(pen) = quorum::keeper::Cgroup::root()
+    let Some(pen) = quorum_arbiter::keeper::Cgroup::root()
         .unwrap()
         .and_then(|root| root.child(&format!("qctl-test-{guard}")).ok())
     else {

@@ -34,7 +34,9 @@ fn shutdown_honours_the_stop_time_and_leaves_no_processes() {
 pub(super) fn run_on_host(script: &str) -> Option<(Folder, String)> {
     let has = |path| Path::new(path).exists();
     let is_root = nix::unistd::geteuid().is_root();
-    if !is_root || !has("/lib/systemd/systemd") || quorum::keeper::Cgroup::root().unwrap().is_none()
+    if !is_root
+        || !has("/lib/systemd/systemd")
+        || quorum_arbiter::keeper::Cgroup::root().unwrap().is_none()
     {
         test_support::skip("it needs root, cgroup2 and systemd");
         return None;

@@ -1,18 +1,16 @@
 //! Freezing needs nothing that can run out, and a process that is stuck in the kernel is reported.
 
-use super::guard::remove_guard;
 use super::template::template_of;
-use super::world::{
-    Service, World, deadline_in_ms, distant_deadline, freezer_options, parent, state, until,
-};
+use super::world::{Service, World, deadline_in_ms, distant_deadline, freezer_options, parent};
 use crate::folder::Folder;
+use crate::processes::{remove_guard, state, until};
 use crate::shortage::{self, RAISED_OOM_ADJUSTMENT, TaskLimit, oom_adjustment, status_kib};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use quorum::keeper::Cgroup;
-use quorum::monitor::{ClientError, Refusal, State};
+use quorum_arbiter::keeper::Cgroup;
 use quorum_core::Instant;
 use quorum_resources::kinds::{Place, worker};
+use quorum_resources::monitor::{ClientError, Refusal, State};
 
 /// Starts a group of one process, and returns that process.
 fn start_sleeper(world: &World, service: &Service, name: &str, deadline: Instant) -> i32 {
@@ -41,7 +39,7 @@ fn monitor_does_not_take_an_unreadable_mount_table_for_a_host_without_cgroups() 
     let script = "mount -t tmpfs none /proc && exec \"$0\" \"$@\"";
     let ended = std::process::Command::new("unshare")
         .args(["--mount", "sh", "-c", script, env!("CARGO_BIN_EXE_qctl")])
-        .args([quorum::monitor::ROLE, "--socket"])
+        .args([quorum_resources::monitor::ROLE, "--socket"])
         .arg(folder.file("monitor"))
         .output()
         .unwrap();

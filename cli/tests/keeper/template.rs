@@ -1,10 +1,11 @@
 //! Keepers are forked from a template, and do not depend on it.
 
-use super::world::{Service, World, distant_deadline, parent, until, until_dead};
+use super::world::{Service, World, distant_deadline, parent};
+use crate::processes::{until, until_dead};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use quorum::monitor::State;
 use quorum_arbiter::keeper::children;
+use quorum_resources::monitor::State;
 use std::fs::read_to_string;
 
 fn read_proc(pid: Pid, file: &str) -> String {

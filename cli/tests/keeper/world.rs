@@ -2,12 +2,15 @@
 //! file while they run.
 
 use crate::folder::Folder;
+use crate::processes::until;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use quorum::arbiter::now;
-use quorum::keeper::Cgroup;
-use quorum::monitor::{Client, ClientError, MonitorUpdate, Refusal, Start, State, Status};
+use quorum_arbiter::arbiter::now;
+use quorum_arbiter::keeper::Cgroup;
 use quorum_core::Instant;
+use quorum_resources::monitor::{
+    Client, ClientError, MonitorUpdate, Refusal, Start, State, Status,
+};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
@@ -72,7 +75,7 @@ impl World {
     /// Stops all monitors and their groups, as package removal does.
     pub(crate) fn stop_all_monitors(&self) {
         let mut end = Command::new(env!("CARGO_BIN_EXE_qctl"));
-        end.arg(quorum::monitor::ROLE).arg("--end");
+        end.arg(quorum_resources::monitor::ROLE).arg("--end");
         let ended = end.arg("--socket").arg(self.socket()).status();
         assert!(ended.unwrap().success());
     }
@@ -157,7 +160,7 @@ fn spawn_monitor(socket: &Path, options: &[&str]) -> Child {
 
 fn spawn_monitor_command(mut monitor: Command, socket: &Path, options: &[&str]) -> Child {
     monitor
-        .arg(quorum::monitor::ROLE)
+        .arg(quorum_resources::monitor::ROLE)
         .arg("--socket")
         .arg(socket)
         .args(options)
@@ -172,34 +175,40 @@ fn spawn_monitor_command(mut monitor: Command, socket: &Path, options: &[&str]) 
 /// A stand-in for the service: a monitor client and the updates that it receives.
 pub(crate) struct Service {
     pub(crate) client: Client,
-    news: Receiver<MonitorUpdate>,
+    updates: Receiver<MonitorUpdate>,
 }
 
 impl Service {
     fn connect_to(socket: &Path) -> Self {
-        let (news_in, news) = channel();
-        let client = Client::connect(socket, move |update| drop(news_in.send(update))).unwrap();
-        Self { client, news }
+        let (updates_in, incoming) = channel();
+        let client = Client::connect(socket, move |update| drop(updates_in.send(update))).unwrap();
+        Self {
+            client,
+            updates: incoming,
+        }
     }
 
     pub(crate) fn launch(socket: &Path) -> Self {
-        let (news_in, news) = channel();
+        let (updates_in, incoming) = channel();
         let program = Path::new(env!("CARGO_BIN_EXE_qctl"));
-        let client = Client::launch(program, socket, move |update| drop(news_in.send(update)));
+        let client = Client::launch(program, socket, move |update| drop(updates_in.send(update)));
         let client = client.unwrap();
-        Self { client, news }
+        Self {
+            client,
+            updates: incoming,
+        }
     }
 
     pub(crate) fn next(&self) -> MonitorUpdate {
-        self.news.recv_timeout(WAIT_TIMEOUT).unwrap()
+        self.updates.recv_timeout(WAIT_TIMEOUT).unwrap()
     }
 
     /// Reads updates until the group's state satisfies `predicate`.
     pub(crate) fn until(&self, group: &str, predicate: impl Fn(State) -> bool) -> State {
         loop {
-            let news = self.next();
-            assert_ne!(news, MonitorUpdate::Gone, "the monitor is gone");
-            if let MonitorUpdate::Changed(status) = news
+            let update = self.next();
+            assert_ne!(update, MonitorUpdate::Gone, "the monitor is gone");
+            if let MonitorUpdate::Changed(status) = update
                 && status.group == group
                 && predicate(status.state)
             {
@@ -261,13 +270,6 @@ pub(crate) fn distant_deadline() -> Instant {
     now() + Duration::from_secs(3600)
 }
 
-/// Waits until the process is gone or is a zombie.
-pub(crate) fn until_dead(pid: i32) {
-    until("a process to die", || {
-        matches!(state(pid), None | Some('Z' | 'X')).then_some(())
-    });
-}
-
 /// Returns the parent of `pid`. A command's parent is its keeper process.
 pub(crate) fn parent(pid: i32) -> Pid {
     Pid::from_raw(parent_if_alive(pid).unwrap())
@@ -276,22 +278,4 @@ pub(crate) fn parent(pid: i32) -> Pid {
 fn parent_if_alive(pid: i32) -> Option<i32> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     stat.rsplit_once(") ")?.1.split(' ').nth(1)?.parse().ok()
-}
-
-/// Returns the process state from `/proc`.
-pub(crate) fn state(pid: i32) -> Option<char> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    stat.rsplit_once(") ")?.1.chars().next()
-}
-
-/// Calls `poll` until it returns a value, and panics on timeout.
-pub(crate) fn until<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
-    let began = now();
-    loop {
-        if let Some(seen) = poll() {
-            return seen;
-        }
-        assert!(now() < began + WAIT_TIMEOUT, "waited for {what} in vain");
-        std::thread::sleep(Duration::from_millis(5));
-    }
 }

@@ -3,7 +3,7 @@
 use super::world::World;
 use crate::shown::CliFixture;
 use insta::assert_snapshot;
-use qlog::internal::{Claimant, MarkWatch, Observations, record_term};
+use qlog::maintenance::{Claimant, MarkWatch, Observations, record_term};
 use qlog::storage::FileStorage;
 use qlog::{Claim, Fencing, Log, Owner};
 use serde_json::json;

@@ -1,6 +1,7 @@
 //! The kinds of conditions, the probes that find them, and what each resource type needs.
 
-use quorum_core::internal::{Expiry, Kind, Need, Probe, TypeNeeds};
+use quorum_core::conditions::{Expiry, Kind, Need, Probe};
+use quorum_core::kinds::TypeNeeds;
 use test_support::docs::{assert_generated, table};
 
 #[test]

@@ -5,7 +5,7 @@ use test_support::docs::{assert_generated, table};
 #[test]
 fn every_parameter_is_listed() {
     let mut text = String::new();
-    for kind in quorum::kinds::kinds() {
+    for kind in quorum_resources::kinds::kinds() {
         let rows = kind.parameters.iter().map(|one| {
             let required = if one.is_needed { " (required)" } else { "" };
             [format!("`{}`{required}", one.name), one.what.to_owned()]

@@ -1,7 +1,7 @@
 //! The keys of the configuration file.
 
-use quorum::service::configuration::{SECTIONS, keys_of};
 use quorum_core::views::{Field, Form};
+use quorum_service::requests::configuration::{SECTIONS, keys_of};
 use test_support::docs::{assert_generated, table};
 
 #[test]

@@ -41,7 +41,6 @@ fn gateways_with_separate_reservations_are_refused_by_every_command() {
 
 #[test]
 fn a_disk_without_aptpl_is_refused_before_any_disk_is_written() {
-    // Protocol level 3 does not know `medium`.
     use_default_profile();
     let world = World::new();
     let run = |line: &str| world.run("a", &words(line));
@@ -51,7 +50,6 @@ fn a_disk_without_aptpl_is_refused_before_any_disk_is_written() {
     run(&create_line(&world, &disks)).refused(9, NO_APTPL);
     let create = create_line(&world, &[&weak.disk]);
     run(&format!("{create} --dry-run")).refused(9, NO_APTPL);
-    run(&format!("{create} {ACCEPT} --level 3")).refused(1, "needs protocol level 4");
     run(&format!("bench failover {} --yes", weak.disk)).refused(9, NO_APTPL);
     for disk in disks {
         assert_untouched(&world, disk);

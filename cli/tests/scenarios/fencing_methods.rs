@@ -2,7 +2,7 @@
 
 use crate::fixtures::configuring::apply;
 use crate::world::{World, until};
-use quorum::kinds::vm::Definition;
+use quorum_resources::kinds::vm::Definition;
 use serde_json::json;
 
 #[test]

@@ -162,7 +162,7 @@ fn an_upgrade_a_freeze_and_a_hanging_check_disturb_nothing() {
     set(&world, "check=true check_failures=1");
     wait_for(&world, "is online on a");
 
-    if let Some(root) = quorum::keeper::Cgroup::root()
+    if let Some(root) = quorum_arbiter::keeper::Cgroup::root()
         .unwrap()
         .filter(|_| has_cgroups(&world))
     {
@@ -170,7 +170,7 @@ fn an_upgrade_a_freeze_and_a_hanging_check_disturb_nothing() {
         let service = world.service("a").unwrap();
         kill(service, Signal::SIGSTOP).unwrap();
         test_support::wait_until_stopped(service.as_raw());
-        let cgroup = quorum::keeper::Cgroup::at(cgroup);
+        let cgroup = quorum_arbiter::keeper::Cgroup::at(cgroup);
         until("the freeze", || cgroup.is_frozen().then_some(()));
         kill(service, Signal::SIGCONT).unwrap();
         until("the thaw", || (!cgroup.is_frozen()).then_some(()));

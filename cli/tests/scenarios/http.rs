@@ -66,7 +66,7 @@ fn every_documented_request_is_understood_and_answered_as_described() {
         let methods = methods.as_object().unwrap().iter();
         operations.extend(methods.map(|(method, operation)| (path, method, operation)));
     }
-    assert_eq!(operations.len(), quorum::service::requests::ROUTES.len());
+    assert_eq!(operations.len(), quorum_api::requests::ROUTES.len());
     // Send reads first, then changes, and finally the request that restarts the service.
     operations.sort_by_key(|(path, method, _)| (*path == "/v1/cluster/seat", *method));
     let (mut done, service) = (0, world.service("a").unwrap());

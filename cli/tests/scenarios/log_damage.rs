@@ -3,7 +3,7 @@
 use crate::fixtures::disk_sets::{get_shop_value, set_shop_value, until_owner};
 use crate::fixtures::witness::{two_nodes, wait_for_voters};
 use crate::world::{World, until};
-use qlog::internal::{Claimant, Observations, record_term};
+use qlog::maintenance::{Claimant, Observations, record_term};
 use qlog::storage::MemoryStorage;
 use std::fs::File;
 use std::os::unix::fs::FileExt;

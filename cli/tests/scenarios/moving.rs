@@ -6,7 +6,7 @@ use crate::namespace::{run_in_namespace, shell};
 use crate::world::{World, until, use_default_profile};
 use nix::sys::signal::{Signal, kill};
 use qctl_toolkit::common::exit::Exit;
-use quorum::service::node::Seat;
+use quorum_net::seat::Seat;
 use serde_json::Value;
 use std::time::Duration;
 

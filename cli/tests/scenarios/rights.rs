@@ -3,7 +3,7 @@
 use crate::curl::send;
 use crate::fixtures::access::{grant_token, open_https_access, post, request, with_token};
 use crate::world::{World, until};
-use quorum::service::requests::{Method, ROUTES};
+use quorum_api::requests::{Method, ROUTES};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;

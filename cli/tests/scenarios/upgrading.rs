@@ -1,7 +1,7 @@
 //! Protocol levels and `cluster upgrade`. `tests/labs/mixed-lab` runs the same scenarios with a
 //! released binary.
 
-use crate::fixtures::upgrading::{old_cluster, upgrade_from, versions};
+use crate::fixtures::upgrading::{old_cluster, versions};
 use crate::world::{World, until};
 use quorum_core::level::Level;
 use serde_json::{Value, json};
@@ -25,18 +25,8 @@ fn a_new_cluster_starts_at_the_programs_level() {
 }
 
 #[test]
-fn the_upgrade_from_level_1_needs_consent_and_restarts_no_group() {
-    upgrade_from(Level::ONE);
-}
-
-#[test]
-fn the_upgrade_from_level_3_needs_consent_and_restarts_no_group() {
-    upgrade_from(Level::THREE);
-}
-
-#[test]
 fn a_node_that_is_off_blocks_the_upgrade() {
-    let world = old_cluster(Level::ONE);
+    let world = old_cluster();
     world.kill_host("b");
     until("b to be missed", || {
         (versions(&world, "a")["machines"][1]["reachable"] == false).then_some(())

@@ -2,9 +2,8 @@
 
 use crate::common::exit::{Exit, Failure};
 use clap::Parser;
-use quorum_arbiter::internal::guard;
-use quorum_arbiter::internal::roles::{KeeperRole, RoleError, run_guard};
-use quorum_arbiter::keeper::ROLE;
+use quorum_arbiter::keeper::{ROLE, guard};
+use quorum_arbiter::process::roles::{KeeperRole, RoleError, run_guard};
 use std::ffi::OsString;
 
 /// The role in which the toolkit starts itself.

@@ -21,7 +21,6 @@
 //! | [`keeper`] | the hidden role of a command's keeper |
 //! | [`variant`] | what the full program adds |
 //! | [`standalone`] | the program without those additions |
-//! | [`compat`] | facts that released types give only as text |
 //! | [`common`] | what all commands use: arguments, output and exit codes |
 
 #![expect(
@@ -33,7 +32,6 @@ mod arbitrate;
 pub mod bench;
 pub mod command_line;
 pub mod common;
-mod compat;
 pub mod contest;
 mod demo;
 pub mod disk;

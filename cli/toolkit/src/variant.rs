@@ -5,7 +5,7 @@ use crate::common::output::Output;
 use crate::log::history::DecodeChange;
 use crate::schema::MoreSchemas;
 use clap::{Args, Subcommand};
-use quorum_arbiter::internal::presence::Presence;
+use quorum_arbiter::host::presence::Presence;
 use std::path::Path;
 
 /// Everything in the command line that differs between the toolkit and the full program.

@@ -25,7 +25,7 @@ pub(super) fn cluster_datagram() -> Seeds {
         Datagram {
             cluster: CLUSTER,
             from: NodeNumber(2),
-            life: Incarnation(0x1234_5678_9abc_def0),
+            incarnation: Incarnation(0x1234_5678_9abc_def0),
             epoch: Epoch(1),
             body,
             disk_since,
@@ -33,7 +33,7 @@ pub(super) fn cluster_datagram() -> Seeds {
         .to_bytes()
     };
     let heard = HeartbeatId {
-        life: Incarnation(5),
+        incarnation: Incarnation(5),
         number: 999,
     };
     let disk_since = DiskSince {

@@ -6,11 +6,9 @@ use minicbor::bytes::ByteVec;
 use quorum_core::change::{Change, NewResource, Setting, Verb};
 use quorum_core::database::Database;
 use quorum_core::ids::{ClusterId, Incarnation, NodeNumber, Position};
-use quorum_core::node::internal::{Findings, NodeReport};
-use quorum_core::node::{Answer, Interface, Message, NodeState};
+use quorum_core::node::{Answer, Findings, Interface, Message, NodeReport};
 use quorum_core::placement::Gap;
-use quorum_core::resource::internal::GroupReport;
-use quorum_core::resource::{GroupStage, State};
+use quorum_core::resource::{GroupReport, GroupStage, State};
 use quorum_core::update::ReplicationMessage;
 use quorum_core::wire::to_bytes;
 use std::collections::BTreeMap;
@@ -60,11 +58,11 @@ pub(super) fn node_message() -> Seeds {
         },
         ..NodeReport::new(Incarnation(2), 1)
     };
-    let states = Message::States([(NodeNumber(2), NodeState::from(&report))].into());
+    let states = Message::Reports(quorum_core::node::Reports::own(report.clone()));
     // The content of `Message::Reports` is private.
     let reports = (344, ((2, (BTreeMap::from([(NodeNumber(2), report)]),)),));
-    let parcel = include_bytes!("../../corpus/update_parcel/records-1");
-    let parcel = ReplicationMessage::from_bytes(parcel).expect("a valid seed");
+    let message = include_bytes!("../../corpus/update_parcel/records-1");
+    let message = ReplicationMessage::from_bytes(message).expect("a valid seed");
     let answer = Message::Answer {
         ticket: 1,
         answer: Answer::Done {
@@ -90,7 +88,7 @@ pub(super) fn node_message() -> Seeds {
     named_seeds(vec![
         ("states", states.to_bytes()),
         ("reports", [vec![1], to_bytes(&reports)].concat()),
-        ("records", Message::Parcel(parcel).to_bytes()),
+        ("records", Message::Replication(message).to_bytes()),
         ("answer", answer.to_bytes()),
         ("create_group", change(create)),
         ("pause_node", change(pause)),

@@ -43,8 +43,6 @@ use crate::storage::{CheckedReads, Storage};
 use crate::superblock::{Cluster, Parked};
 use watched::ProgressStorage;
 
-crate::compat::aliases!(inspect);
-
 /// A callback that receives the number of bytes read and the estimated total.
 pub type Progress<'a> = &'a mut (dyn FnMut(u64, u64) + Send);
 

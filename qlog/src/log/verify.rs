@@ -170,7 +170,7 @@ impl Verifier {
 
     /// Leaves out the unused blocks, for a log whose next owner can [`survey`] it.
     ///
-    /// [`survey`]: crate::internal::survey
+    /// [`survey`]: crate::maintenance::survey
     pub const fn skip_unused_blocks(&mut self) {
         self.reads_unused = false;
     }

@@ -24,9 +24,6 @@ pub use memory::MemoryStorage;
 use std::io;
 use std::sync::Arc;
 
-#[cfg(feature = "file")]
-crate::compat::aliases!(storage);
-
 /// A region of fixed length. All methods may be called from several threads at once.
 pub trait Storage: Send + Sync {
     /// Returns the length of the region in bytes.

@@ -2,7 +2,7 @@
 //! even in the middle of a read. The reader must never be ahead of what a power cut would leave.
 
 use super::rng::Rng;
-use qlog::internal::{
+use qlog::maintenance::{
     Follower, StateReplay, catch_up, confirm, format_store, open_store, read_store,
 };
 use qlog::{

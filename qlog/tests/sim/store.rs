@@ -3,7 +3,7 @@
 
 use super::disk::{Disk, InjectedFault};
 use super::rng::Rng;
-use qlog::internal::{format_store, open_store};
+use qlog::maintenance::{format_store, open_store};
 use qlog::{Format, State, StateError, StoreError};
 use std::sync::Arc;
 

@@ -5,7 +5,6 @@
 pub mod addresses;
 pub mod admin;
 pub mod client;
-mod compat;
 pub mod constraints;
 pub mod documents;
 pub mod extensible;
@@ -15,4 +14,4 @@ pub mod requests;
 pub mod units;
 pub mod watch;
 
-pub use quorum_arbiter::internal::exit;
+pub use quorum_arbiter::text::exit;

@@ -5,7 +5,7 @@
 
 use quorum_core::views::{Days, Field, Form};
 
-pub use quorum_arbiter::internal::units::{parse_duration, parse_size};
+pub use quorum_arbiter::text::units::{parse_duration, parse_size};
 
 /// The setting that stores the days of a `failback` value.
 pub const FAILBACK_DAYS: &str = "failback_days";

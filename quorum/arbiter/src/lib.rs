@@ -6,13 +6,18 @@
 
 pub mod arbiter;
 pub mod block;
-mod compat;
+pub mod disk;
 pub mod election;
+pub mod hand_over;
 pub mod host;
-pub mod internal;
 pub mod keeper;
 pub mod log;
 pub mod lun;
+pub mod process;
+pub mod read_back;
+pub mod rehearsal;
+pub mod setup;
 #[cfg(test)]
 mod test_dir;
 pub mod testing;
+pub mod text;

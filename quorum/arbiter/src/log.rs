@@ -8,16 +8,14 @@
 //! ```
 
 use crate::arbiter::{Fenced, Ownership, Stage};
+use crate::host::epoch_file::EpochFile;
 use crate::host::now;
-use crate::internal::epoch_file::EpochFile;
-use crate::internal::wall_clock::wall_ms_at;
-use qlog::internal::{Claimant, claim_above, last_term, record_term};
+use crate::host::wall_clock::wall_ms_at;
+use qlog::maintenance::{Claimant, claim_above, last_term, record_term};
 use qlog::{Claim, ClaimError, Fencing, Log, OpenError, Owner, Proof, Recovered, Replay, Storage};
 use quorum_protocol::times::Times;
 use std::io;
 use std::sync::Arc;
-
-crate::compat::aliases!(log);
 
 /// Maximum number of attempts to claim the log. Each retry waits for a successful reservation
 /// check. A few attempts are enough to drain the unit attentions that follow a reset. A disk that

@@ -10,8 +10,7 @@
 
 use crate::Instant;
 use crate::ids::Position;
-use crate::node::Answer;
-use crate::node::internal::QUEUE_TIME_MAX;
+use crate::node::{Answer, QUEUE_TIME_MAX};
 use crate::timers::Timed;
 use std::time::Duration;
 
@@ -48,7 +47,6 @@ pub trait Observations {
 
 /// How far a successful change must get to be complete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Until {
     /// The owner has answered.
     Answered,
@@ -60,7 +58,6 @@ pub enum Until {
 
 /// What a request is waiting for.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Stage {
     /// Waiting for the owner's answer.
     Owner,
@@ -74,7 +71,6 @@ pub enum Stage {
 
 /// What becomes of a change whose client has stopped waiting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum AbandonedChangeOutcome {
     /// The change is in the log.
     Committed,
@@ -86,7 +82,6 @@ pub enum AbandonedChangeOutcome {
 
 /// The result of a poll.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Decision {
     /// The request keeps waiting.
     Wait(Stage),

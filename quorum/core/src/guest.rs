@@ -6,18 +6,10 @@
 //! * the cluster does not start a guest while a reachable node reports [`Notice::Foreign`] for it,
 //!   or while the log remembers such a report.
 
-/// Items for this project's own crates. They may change in any release.
-pub mod internal {
-    pub use crate::foreign_guests::{
-        Image, Origin, Process, Update, blocking_node, due_updates, foreign_images, is_adopting,
-        is_departure_logged, missing_from, process_to_adopt, sighted_guests,
-    };
-}
-
-#[doc(hidden)]
-pub use crate::views::guest_parameters::HOST_FENCED;
-pub use crate::views::guest_parameters::{ADOPT, BOOT_FROM, NETWORK, ORIGIN, STRICT, digest};
-pub(crate) use crate::views::guest_parameters::{LEVEL_3_PARAMETERS, plain_boot_digest};
+pub(crate) use crate::views::guest_parameters::plain_boot_digest;
+pub use crate::views::guest_parameters::{
+    ADOPT, BOOT_FROM, HOST_FENCED, NETWORK, ORIGIN, STRICT, digest,
+};
 
 use crate::fencing::FencingMethod;
 use crate::kinds::TypeFacts;
@@ -26,7 +18,6 @@ use crate::views::guest_parameters::{BOOT_DIGEST_PARAMETER, Parameters};
 use minicbor::{Decode, Encode};
 
 /// Returns a guest's parameters as they apply in a group with this configured fencing method.
-#[doc(hidden)]
 #[must_use]
 pub fn with_fencing_method(parameters: &Parameters, method: Option<FencingMethod>) -> Parameters {
     let mut parameters = parameters.clone();
@@ -60,7 +51,6 @@ pub fn restarts(kind: &str, before: &Parameters, after: &Parameters) -> bool {
 
 /// A node's finding about a group's guest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
-#[non_exhaustive]
 pub enum Notice {
     /// The guest runs or is paused on this node, and the cluster has not started it.
     #[n(0)]

@@ -17,8 +17,6 @@ use minicbor::{Decode, Encode};
 use std::fmt;
 use std::str::FromStr;
 
-crate::compat::aliases!(ids);
-
 /// Identifies a cluster independently of its name: 128 random bits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(transparent)]
@@ -107,7 +105,7 @@ pub struct Position {
 impl Position {
     /// An upper bound on epochs and indexes. No cluster ever reaches it, so increments need no
     /// overflow check.
-    pub const HIGHEST: u64 = 1 << 62;
+    pub(crate) const HIGHEST: u64 = 1 << 62;
 
     /// The position before the first transaction.
     pub const START: Self = Self {

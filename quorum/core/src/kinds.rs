@@ -8,12 +8,11 @@
 
 use crate::conditions::Probe;
 use crate::fencing_method::FencingMethod;
-use internal::TypeNeeds;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 /// The facts about one resource type. There are no defaults, so each type must state every fact.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct TypeFacts {
     /// The type's name. For OCF resources, the agent's name is appended to it.
     pub name: &'static str,
@@ -140,7 +139,7 @@ const SHAREABLE_FILE_SYSTEMS: [&str; 9] = [
     "tmpfs",
 ];
 
-/// The parameters of a command that were added with protocol level 3.
+/// The parameters that say as whom, with what environment and where a command runs.
 pub const LAUNCH_PARAMETERS: [&str; 3] = ["user", "env_file", "directory"];
 
 /// The beginning of a timer's message when its job has failed.
@@ -592,7 +591,7 @@ impl TypeFacts {
 
     /// Returns whether the group settings `strict`, `acks` and `async` apply.
     #[must_use]
-    pub const fn has_replication_modes(&self) -> bool {
+    pub(crate) const fn has_replication_modes(&self) -> bool {
         matches!(self.replication, Replication::Log)
     }
 
@@ -604,35 +603,28 @@ impl TypeFacts {
     }
 }
 
-/// Items for this project's own crates, which may change in any release.
-pub mod internal {
-    use super::{Probe, TypeFacts};
-    use std::collections::BTreeMap;
-    use std::net::IpAddr;
+/// What must hold for the resources of one type.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TypeNeeds {
+    /// What the monitor checks while the resource runs.
+    pub running: &'static str,
+    /// What [`Probe::Prerequisites`] checks on every node that may take the resource over.
+    pub takeover: &'static str,
+    /// The probes on which a takeover depends, except those that concern all types.
+    pub probes: &'static [Probe],
+}
 
-    /// What must hold for the resources of one type.
-    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-    pub struct TypeNeeds {
-        /// What the monitor checks while the resource runs.
-        pub running: &'static str,
-        /// What [`Probe::Prerequisites`] checks on every node that may take the resource over.
-        pub takeover: &'static str,
-        /// The probes on which a takeover depends, except those that concern all types.
-        pub probes: &'static [Probe],
-    }
-
-    impl TypeNeeds {
-        /// Returns what a type declares.
-        #[must_use]
-        pub const fn of(facts: &TypeFacts) -> &'static Self {
-            facts.needs
-        }
-    }
-
-    /// Returns the client-facing IP address of a resource, if its type has one.
+impl TypeNeeds {
+    /// Returns what a type declares.
     #[must_use]
-    pub fn client_address(kind: &str, parameters: &BTreeMap<String, String>) -> Option<IpAddr> {
-        let typed = parameters.get(TypeFacts::of(kind).address_parameter?)?;
-        typed.split('/').next()?.parse().ok()
+    pub const fn of(facts: &TypeFacts) -> &'static Self {
+        facts.needs
     }
+}
+
+/// Returns the client-facing IP address of a resource, if its type has one.
+#[must_use]
+pub fn client_address(kind: &str, parameters: &BTreeMap<String, String>) -> Option<IpAddr> {
+    let typed = parameters.get(TypeFacts::of(kind).address_parameter?)?;
+    typed.split('/').next()?.parse().ok()
 }

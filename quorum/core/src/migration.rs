@@ -24,10 +24,7 @@
 use crate::ids::Position;
 use minicbor::{Decode, Encode};
 
-pub use crate::compat::pseudo_groups::{group_of_side, source_side, target_side};
 pub use crate::views::migration::{Migration, Stage};
-
-crate::compat::aliases!(migration);
 
 /// The resource type of a guest.
 pub const GUEST: &str = crate::kinds::VM.name;
@@ -132,4 +129,58 @@ pub struct ObservedStep {
     /// Whether the reporting node had at most one of the group's resources when it reported this
     /// verdict.
     pub is_alone: bool,
+}
+
+impl Verdict {
+    /// Parses a status text. Returns `None` for a progress message.
+    #[must_use]
+    pub fn of(text: &str) -> Option<Self> {
+        let (word, why) = text.split_once(':').unwrap_or((text, ""));
+        let why = why.trim().to_owned();
+        Some(match word {
+            "ready" => Self::Ready,
+            "refused" => Self::Refused(why),
+            "runs" => Self::Runs(why),
+            "stands" => Self::Stands(why),
+            "left" => Self::Left,
+            "lost" => Self::Lost,
+            _ => return None,
+        })
+    }
+}
+
+impl std::fmt::Display for Verdict {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Ready => f.write_str("ready"),
+            Self::Refused(why) => write!(f, "refused: {why}"),
+            Self::Runs(why) => write!(f, "runs: {why}"),
+            Self::Stands(why) => write!(f, "stands: {why}"),
+            Self::Left => f.write_str("left"),
+            Self::Lost => f.write_str("lost"),
+        }
+    }
+}
+
+pub(crate) const SOURCE_SUFFIX: &str = "+out";
+pub(crate) const TARGET_SUFFIX: &str = "+in";
+
+/// Returns the name of a group's migration endpoint on the source. No real group can have such a
+/// name.
+#[must_use]
+pub fn source_side(group: &str) -> String {
+    format!("{group}{SOURCE_SUFFIX}")
+}
+
+/// Returns the name of a group's migration endpoint on the target.
+#[must_use]
+pub fn target_side(group: &str) -> String {
+    format!("{group}{TARGET_SUFFIX}")
+}
+
+/// If `name` is a migration endpoint, returns the group that it belongs to.
+#[must_use]
+pub fn group_of_side(name: &str) -> Option<&str> {
+    name.strip_suffix(SOURCE_SUFFIX)
+        .or_else(|| name.strip_suffix(TARGET_SUFFIX))
 }

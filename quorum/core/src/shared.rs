@@ -120,7 +120,7 @@ impl<K: Ord, V> SharedMap<K, V> {
     }
 
     /// Iterates over the entries whose key is `key` or greater.
-    pub fn from_key<'a, Q: Ord + ?Sized>(
+    pub(crate) fn range_from<'a, Q: Ord + ?Sized>(
         &'a self,
         key: &Q,
     ) -> impl Iterator<Item = (&'a K, &'a V)> + Clone + use<'a, K, V, Q>
@@ -462,7 +462,7 @@ mod tests {
                 prop_assert_eq!(shared.len(), plain.len());
                 prop_assert!(shared.iter().eq(&plain));
                 prop_assert!(shared.iter().rev().eq(plain.iter().rev()));
-                prop_assert!(shared.from_key(&look).eq(plain.range(look..)));
+                prop_assert!(shared.range_from(&look).eq(plain.range(look..)));
                 prop_assert_eq!(shared.get(&look), plain.get(&look));
                 prop_assert_eq!(&shared, &SharedMap::from(plain));
             }

@@ -4,7 +4,6 @@
 
 pub use crate::disks::manager::term_log_index::TermLogIndex;
 pub use quorum_protocol::tenancy::{
-    DiskAccessRight, Input, LogPlace, Output, Phase, Plan, Tenancy, TermHistory, internal,
+    Batch, DiskAccessRight, FreezeInput, FreezeOutput, Input, LogPlace, Output, Phase, Plan, Setup,
+    Tenancy, TermHistory, handle_freeze, poll_freeze,
 };
-
-crate::compat::aliases!(tenancy);

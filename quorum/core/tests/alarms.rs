@@ -15,10 +15,11 @@
 
 use goldenscript::{Command, Context, Runner};
 use quorum_core::Instant;
-use quorum_core::alarms::internal::{Episodes, Notice, Symptom};
-use quorum_core::alarms::{Alarms, Failure, Ledger, Loss, Observation, Outbox, Part, Presence};
+use quorum_core::alarms::{
+    Alarms, Episodes, Failure, Ledger, Loss, Notice, Observation, Outbox, Part, Presence, Symptom,
+};
+use quorum_core::conditions::Kind;
 use quorum_core::ids::{Mode, NodeNumber};
-use quorum_core::internal::Kind;
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::views::is_chosen;
 use std::collections::{BTreeMap, BTreeSet};

@@ -244,7 +244,6 @@ fn describe_step(step: Step) -> String {
             Ok(()) => "defer success".into(),
             Err(failure) => format!("defer {}", describe_failure(failure)),
         },
-        other => format!("{other:?}"),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Which copy contains which, when no record says so.
 
-use quorum_core::copies::internal::LastRun::{ClusterPrimary, ManualPrimary, Standby};
-use quorum_core::copies::internal::{Content, LastRun, LogHistory};
+use quorum_core::copies::LastRun::{ClusterPrimary, ManualPrimary, Standby};
+use quorum_core::copies::{Content, LastRun, LogHistory};
 
 fn log(end: u64, starts: &str, timelines: &str, last_run: LastRun) -> Content {
     Content::Log(LogHistory {

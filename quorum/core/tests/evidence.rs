@@ -11,8 +11,9 @@
 
 use goldenscript::{Command, Context, Runner};
 use quorum_core::Instant;
-use quorum_core::internal::{EvidenceId, EvidenceTable, Probe, ProbeInstance, unchecked_gaps};
+use quorum_core::conditions::{EvidenceId, EvidenceTable, Probe, ProbeInstance};
 use quorum_core::placement::Gap;
+use quorum_core::placement::unchecked_gaps;
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::path::Path;

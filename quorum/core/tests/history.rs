@@ -23,22 +23,19 @@
 
 use goldenscript::{Command, Context, Runner};
 use quorum_core::change::{Change, Verb};
-use quorum_core::database::{Database, Effect, Value};
-use quorum_core::history::internal::{
-    Scene, Tracker, parent_ledger, set_expired_leases, set_owner,
+use quorum_core::data_disks::{
+    Disk, HeldDisk, Holdings, NodeId, Reach, Update as DiskUpdate, sources_of,
 };
+use quorum_core::database::{Database, Effect, Value};
 use quorum_core::history::{
-    BYTES_MAX, Downtime, Entry, Kind, Latencies, LatencyLog, Ledger, Peer, Phase, Precision,
-    Snapshot, Update,
+    BYTES_MAX, Downtime, Entry, Kind, Latencies, LatencyLog, Ledger, Peer, Phase, Precision, Scene,
+    Snapshot, Tracker, Update,
 };
 use quorum_core::ids::{Incarnation, Mode, NodeNumber, Position};
 use quorum_core::membership::Lease;
-use quorum_core::node::internal::NodeReport;
-use quorum_core::placement::Seen;
-use quorum_core::resource::internal::{
-    self as disks, Disk, GroupReport, HeldDisk, Holdings, NodeId, Reach,
-};
-use quorum_core::resource::{GroupStage, State, Unit};
+use quorum_core::node::NodeReport;
+use quorum_core::placement::Facts;
+use quorum_core::resource::{GroupReport, GroupStage, State, Unit};
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::{Instant, SharedMap};
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,13 +59,13 @@ fn set(key: &str, value: impl Into<Value>) -> Effect {
 }
 
 fn apply(database: &mut Database, verb: Verb) {
-    let effects = Change::from(verb).validate(database, &Seen::default(), Position::START);
+    let effects = Change::from(verb).validate(database, &Facts::default(), Position::START);
     *database = database.with(&effects.expect("the change is accepted"));
 }
 
 fn lose_disk(database: &mut Database, node: &str) {
     *database = database.with(&[
-        set("cluster/level", 4_i64),
+        set("cluster/level", 6_i64),
         set("groups/web/resources/extra/kind", "filesystem"),
         set("groups/web/resources/extra/parameters/disk", "/dev/lun"),
     ]);
@@ -88,10 +85,10 @@ fn lose_disk(database: &mut Database, node: &str) {
         },
         token: 1,
         traits: None,
-        sources: FromIterator::from_iter(disks::sources_of(&views, group, extra)),
+        sources: FromIterator::from_iter(sources_of(&views, group, extra)),
     }]);
     let node = NodeId::of(&views.nodes[node]);
-    let lost = disks::Update::Reach(vec!["naa1".into()], node, Reach::Overdue);
+    let lost = DiskUpdate::Reach(vec!["naa1".into()], node, Reach::Overdue);
     apply(database, held.to_verb());
     apply(database, lost.to_verb());
 }
@@ -142,7 +139,7 @@ impl World {
     fn new() -> Self {
         let mut world = Self {
             database: Database::new().with(&[
-                set("cluster/level", 3_i64),
+                set("cluster/level", 6_i64),
                 set("groups/web/wanted", true),
                 set("groups/web/resources/service/kind", "command"),
                 set("groups/web/resources/extra/kind", "command"),
@@ -209,7 +206,7 @@ impl World {
             peers,
         };
         let tracker = machine.tracker.as_mut()?;
-        set_owner(tracker, owner);
+        tracker.set_owner(owner);
         Some(act(tracker, &scene))
     }
 
@@ -450,7 +447,7 @@ impl Runner for World {
             "assign" => self.assign(first),
             "expired" => {
                 self.on(OWNER, |own, _| {
-                    set_expired_leases(own, [NODES[node]].into());
+                    own.set_expired_leases([NODES[node]].into());
                 });
             }
             "leave" => {
@@ -531,7 +528,7 @@ fn database_with(groups: &[String]) -> Database {
     let groups = groups
         .iter()
         .map(|name| set(&format!("groups/{name}/wanted"), true));
-    Database::new().with(&Vec::from_iter(groups.chain([set("cluster/level", 3_i64)])))
+    Database::new().with(&Vec::from_iter(groups.chain([set("cluster/level", 6_i64)])))
 }
 
 /// Records an outage with a long cause for each group.
@@ -614,7 +611,7 @@ fn parent_is_down_only_while_all_of_its_instances_are() {
     record(&mut database, one, EPOCH_MS + 1000, 10_000);
     record(&mut database, two, EPOCH_MS + 9000, 5000);
     record(&mut database, two, EPOCH_MS + 50_000, 30_000);
-    let parent = parent_ledger(&groups.map(|name| Ledger::of(&database, &name)));
+    let parent = Ledger::intersection(&groups.map(|name| Ledger::of(&database, &name)));
     let totals = parent.totals(EPOCH_MS + 100_000);
     assert_eq!(parent.entries()[0].start_ms, EPOCH_MS + 9000);
     assert_eq!((totals.outages, totals.availability()), (1, 98.0));

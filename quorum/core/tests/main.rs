@@ -1,7 +1,6 @@
 //! The script and property tests of the state machines, built as one binary.
 
 mod alarms;
-mod arbitration;
 mod completion;
 mod coordination;
 mod copy_contents;
@@ -13,13 +12,11 @@ mod membership;
 mod peer_search;
 mod placement;
 mod reports;
-mod reservation_model;
 mod resource;
 mod roll_runner;
 mod secrets;
 mod strays;
 mod tenancy;
-mod times;
 mod update;
 mod views;
 mod watchdog;

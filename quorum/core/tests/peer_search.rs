@@ -3,8 +3,8 @@
 use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::ids::NodeNumber;
-use quorum_core::internal::PeerSearch;
-use quorum_core::times::internal::Profile;
+use quorum_core::membership::PeerSearch;
+use quorum_core::times::Profile;
 use std::net::SocketAddr;
 use std::time::Duration;
 

@@ -1,22 +1,20 @@
-//! The reports of nodes: their encoding, and their conversion for programs below level 5.
+//! The reports of nodes: their encoding, and what the planner makes of them.
 
-use quorum_core::Instant;
 use quorum_core::database::{Database, Effect, Transaction, TransactionPayload};
 use quorum_core::guest::Notice;
 use quorum_core::ids::{ClusterId, Epoch, Incarnation, Mode, NodeNumber, Position};
-use quorum_core::internal::compat::released_text;
+use quorum_core::membership::Datagram;
 use quorum_core::migration::Verdict;
-use quorum_core::node::internal::{Endpoint, Findings, NOT_SERVED, NodeReport, Reporting};
-use quorum_core::node::{Interface, Message, Node, NodeState, Now, Origin};
-use quorum_core::placement::internal::Facts;
+use quorum_core::node::{
+    Endpoint, Findings, Interface, Message, NOT_SERVED, Node, NodeReport, Now, Origin, Output,
+};
 use quorum_core::placement::{Clock, Gap};
 use quorum_core::reach::Reach;
-use quorum_core::resource::internal::{DISCARD_FAILED, GroupReport, Job, Remark};
-use quorum_core::resource::{GroupStage, State};
+use quorum_core::resource::{DISCARD_FAILED, GroupReport, GroupStage, Job, Remark, State};
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::update::DatabaseReplica;
 use quorum_core::views::Size;
-use quorum_core::wire;
+use quorum_core::{Instant, wire};
 use std::collections::BTreeMap;
 
 const NOW: Now = Now {
@@ -133,10 +131,10 @@ fn node() -> Node {
         cluster,
         me: NodeNumber(1),
         fingerprint: String::new(),
-        life: Incarnation(1),
+        incarnation: Incarnation(1),
         times: ClusterTimes::of(Profile::Default, Mode::Persistent),
         by_signals: false,
-        copy: DatabaseReplica::new(database),
+        replica: DatabaseReplica::new(database),
         known: Vec::new(),
         belongs: true,
     };
@@ -146,26 +144,33 @@ fn node() -> Node {
 }
 
 #[test]
-fn every_fact_survives_both_encodings() {
+fn every_fact_survives_the_encoding() {
     let report = report_with_every_fact();
     let bytes = wire::to_bytes(&report);
     assert_eq!(minicbor::decode::<NodeReport>(&bytes).unwrap(), report);
-    let older = wire::to_bytes(&NodeState::from(&report));
-    assert_eq!(
-        NodeReport::from(&minicbor::decode::<NodeState>(&older).unwrap()),
-        report
-    );
+}
 
-    let has = |bytes, words| String::from_utf8_lossy(bytes).contains(words);
-    for words in [
-        "(disk)",
-        "(reference)",
-        "+out",
-        "+foreign",
-        "health check",
-        "its job",
-    ] {
-        assert!(has(&older, words) && !has(&bytes, words), "{words}");
+#[test]
+fn an_early_report_of_0_1_6_is_skipped_and_asked_for_at_the_next_heartbeat() {
+    let mut bytes = vec![1];
+    bytes.extend(wire::to_bytes(&(1, ((7, 1, "its groups"),))));
+    let early = Message::from_bytes(&bytes).unwrap();
+    assert_eq!(early, Message::EarlyReport);
+
+    let (mut node, peer) = (node(), NodeNumber(2));
+    let requests = |node: &mut Node| {
+        let request = Output::Message(vec![peer], Message::WantState);
+        std::iter::from_fn(|| node.poll_output())
+            .filter(|one| *one == request)
+            .count()
+    };
+    node.message(NOW, peer, early);
+    assert_eq!(requests(&mut node), 0);
+    let heartbeat = include_bytes!("../../../fuzz/corpus/cluster_datagram/first");
+    let heartbeat = Datagram::from_bytes(heartbeat).unwrap();
+    for expected in [1, 0] {
+        node.datagram(NOW, peer, &heartbeat);
+        assert_eq!(requests(&mut node), expected);
     }
 }
 
@@ -186,62 +191,9 @@ fn a_field_of_a_later_version_is_skipped() {
 }
 
 #[test]
-fn findings_cross_between_this_version_and_0_1_5() {
-    #[derive(PartialEq, Debug, minicbor::Encode, minicbor::Decode)]
-    struct Released {
-        #[n(0)]
-        networks: BTreeMap<String, Interface>,
-        #[n(1)]
-        references: BTreeMap<String, Reach>,
-        #[n(2)]
-        gaps: BTreeMap<Gap, String>,
-        #[n(3)]
-        is_https_down: bool,
-    }
-    let common = report_with_every_fact().findings;
-    let full = Findings {
-        failed_rehearsals: ["x".to_owned()].into(),
-        slow_changes: ["y".to_owned()].into(),
-        ..common.clone()
-    };
-    // The number stands for the fields that follow in a report.
-    let (old, next): (Released, u8) = minicbor::decode(&wire::to_bytes(&(full, 7_u8))).unwrap();
-    assert_eq!(next, 7);
-    let back: Findings = minicbor::decode(&wire::to_bytes(&old)).unwrap();
-    assert_eq!(back, common);
-}
-
-#[test]
-fn older_nodes_get_the_words_that_they_know() {
-    let state = NodeState::from(&report_with_every_fact());
-    for (group, resource, text) in [
-        (
-            "job",
-            "main",
-            "the last run failed (timeout); its job is running",
-        ),
-        ("sick", "main", "its health check is failing: 500"),
-        ("slow", "main", "waiting for its health check: 503"),
-        ("vm+in", "receive", "ready"),
-        ("vm+out", "send", "runs: aborted"),
-    ] {
-        assert_eq!(state.groups[group].said[resource], text);
-    }
-    assert_eq!(state.groups["vm+foreign"].stage, GroupStage::Unable);
-    assert_eq!(
-        state.groups["gated"].why.as_deref(),
-        Some("old writes to its unfenced storage cannot be discarded")
-    );
-    assert_eq!(
-        state.networks["(https) certificate"].fault.as_deref(),
-        Some("cannot be served")
-    );
-}
-
-#[test]
-fn older_nodes_cannot_mistake_a_services_words_for_a_fact() {
-    let sent = |text: &str| released_text(&Remark::Text(text.into()));
-    let failing = released_text(&Remark::CheckFailing("its job is running".into()));
+fn readers_cannot_mistake_a_services_words_for_a_fact() {
+    let sent = |text: &str| Remark::Text(text.into()).document_text();
+    let failing = Remark::CheckFailing("its job is running".into()).document_text();
     assert_eq!(
         failing,
         "its health check is failing: \"its job is running\""
@@ -254,61 +206,23 @@ fn older_nodes_cannot_mistake_a_services_words_for_a_fact() {
     ] {
         let quoted = sent(text);
         assert_eq!(quoted, format!("\"{text}\""));
-        for text in [text.to_owned(), quoted] {
-            let mut report = NodeReport::new(Incarnation(1), 1);
-            report
-                .groups
-                .insert("web".into(), online_with("main", Remark::Text(text)));
-            assert_eq!(NodeReport::from(&NodeState::from(&report)), report);
-        }
     }
 }
 
 #[test]
-fn the_released_states_follow_every_change() {
-    let (mut node, peer) = (node(), NodeNumber(2));
-    let full = report_with_every_fact();
-    let mut fewer = NodeReport {
-        number: 2,
-        ..full.clone()
-    };
-    fewer.groups.remove("sick");
-    fewer.endpoints.remove(&Endpoint::Source("vm".into()));
-    fewer.notices.remove(&("vm".to_owned(), Notice::Fault));
-    for report in [full, fewer, NodeReport::new(Incarnation(3), 1)] {
-        let state = NodeState::from(&report);
-        node.message(NOW, peer, Message::State(state.clone()));
-        assert_eq!(node.reports()[&peer], report);
-        assert_eq!(node.states()[&peer], state);
-    }
-}
-
-#[test]
-fn the_released_methods_keep_notices_and_gaps() {
+fn notices_and_gaps_reach_the_planner() {
     let mut node = node();
-    node.set_unfit_groups(NOW, [(Notice::Fault.key("vm"), "why".into())].into());
-    node.networks(NOW, [Gap::StateDirectory.entry("full".into())].into());
-    let seen = node.seen(NOW.at);
-    assert_eq!(seen.notices(Notice::Fault, "vm"), [("a", "why")]);
-    for facts in [node.facts(NOW.at), Facts::from(&seen)] {
-        assert_eq!(facts.notices(Notice::Fault, "vm"), [("a", "why")]);
-        assert_eq!(facts.nodes["a"].faults.gaps[&Gap::StateDirectory], "full");
-    }
-}
-
-#[test]
-fn a_nodes_own_report_cannot_end_its_fencing_wait() {
-    let mut node = node();
-    let entry = Interface {
-        fault: Some("99000".into()),
-        ..Interface::default()
-    };
-    node.networks(
+    let notices = [(("vm".to_owned(), Notice::Fault), "why".to_owned())];
+    node.set_obstacles(NOW, BTreeMap::new(), notices.into());
+    let gaps = [(Gap::StateDirectory, "full".into())].into();
+    node.set_findings(
         NOW,
-        ["(expired)", "(off)"]
-            .map(|key| (key.into(), entry.clone()))
-            .into(),
+        Findings {
+            gaps,
+            ..Findings::default()
+        },
     );
-    let faults = &node.facts(NOW.at).nodes["a"].faults;
-    assert_eq!((faults.expired_for, faults.is_assumed_off), (None, false));
+    let facts = node.facts(NOW.at);
+    assert_eq!(facts.notices(Notice::Fault, "vm"), [("a", "why")]);
+    assert_eq!(facts.nodes["a"].faults.gaps[&Gap::StateDirectory], "full");
 }

@@ -10,7 +10,7 @@
 
 use goldenscript::{Command, Context, Runner};
 use quorum_core::Instant;
-use quorum_core::resource::internal::{ProbeAction, ProbeTarget, Prober, Sighting};
+use quorum_core::strays::{ProbeAction, ProbeTarget, Prober, Sighting};
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::Path;

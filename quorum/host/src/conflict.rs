@@ -1,8 +1,8 @@
 //! Finds the reservation conflict behind a failed mount, which the kernel reports as an I/O error.
 
 use scsi::disk::{OpenError, Options};
-use scsi::internal::read_state;
-use scsi::internal::write_probe::is_shut_out;
+use scsi::procedures::read_state;
+use scsi::procedures::write_probe::is_shut_out;
 
 /// Describes a path below the block device `name` on which the reservation refuses writes.
 #[must_use]

@@ -8,6 +8,9 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
 
+/// What [`recognise`] calls a member of an LVM volume group.
+pub const PHYSICAL_VOLUME: &str = "an LVM physical volume";
+
 /// A format's description, and the offset and value of its magic bytes.
 struct Signature {
     what: &'static str,
@@ -51,10 +54,10 @@ const SIGNATURES: [Signature; 39] = [
         b"\x11\x7a\x0c\xb1\x7a\xda\x10\x02",
     ),
     signature_at("swap space", 4086, b"SWAPSPACE2"),
-    signature_at("an LVM physical volume", 0, b"LABELONE"),
-    signature_at("an LVM physical volume", 512, b"LABELONE"),
-    signature_at("an LVM physical volume", 1024, b"LABELONE"),
-    signature_at("an LVM physical volume", 1536, b"LABELONE"),
+    signature_at(PHYSICAL_VOLUME, 0, b"LABELONE"),
+    signature_at(PHYSICAL_VOLUME, 512, b"LABELONE"),
+    signature_at(PHYSICAL_VOLUME, 1024, b"LABELONE"),
+    signature_at(PHYSICAL_VOLUME, 1536, b"LABELONE"),
     signature_at("an md member (1.1)", 0, b"\xfc\x4e\x2b\xa9"),
     signature_at("an md member (1.2)", 4096, b"\xfc\x4e\x2b\xa9"),
     signature_at(

@@ -2,7 +2,7 @@
 
 use crate::stack::{Block, entries};
 use crate::tools::Run;
-use scsi::internal::files::{create_dirs, write_public};
+use scsi::host::files::{create_dirs, write_public};
 use std::collections::BTreeSet;
 use std::fs::remove_file;
 use std::io::{self, ErrorKind};

@@ -74,7 +74,7 @@ impl Pinned {
     }
 
     /// Like [`Self::path`], for a child process.
-    pub fn path_for_child(&self) -> io::Result<PathBuf> {
+    pub(crate) fn path_for_child(&self) -> io::Result<PathBuf> {
         let process = Path::new("/proc/self").canonicalize()?;
         Ok(process.join(format!("fd/{}", self.0.as_raw_fd())))
     }
@@ -103,7 +103,7 @@ impl Pinned {
     }
 
     /// Returns the file's real path, if no other user can make that lead elsewhere.
-    pub fn stable_path(&self) -> Option<PathBuf> {
+    pub(crate) fn stable_path(&self) -> Option<PathBuf> {
         let path = self.path().read_link().ok()?;
         for (entry, directory) in path.ancestors().zip(path.ancestors().skip(1)) {
             let found = directory.symlink_metadata().ok()?;

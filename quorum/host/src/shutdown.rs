@@ -6,7 +6,7 @@
 
 use crate::mounts::{Mount, Table, open_root};
 use nix::errno::Errno;
-use scsi::internal::hash::fnv1a64;
+use scsi::hash::fnv1a64;
 use std::fs::File;
 use std::os::fd::AsRawFd;
 use std::{fmt, io};

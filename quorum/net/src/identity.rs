@@ -11,20 +11,16 @@
 //! * an existing key is replaced only after an admission, and never if it is invalid;
 //! * a key that other users may have read is refused.
 
-use crate::files;
-use crate::random;
+use crate::{files, random};
 use data_encoding::{BASE64, HEXLOWER};
 use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
-use scsi::internal::files::create_dirs;
-use std::fmt;
-use std::io;
+use scsi::host::files::create_dirs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-
-crate::compat::aliases!(identity);
+use std::{fmt, io};
 
 /// The name of the key's file.
 pub(crate) const KEY_FILE_NAME: &str = "node.key";
@@ -75,7 +71,6 @@ pub struct ParseFingerprintError;
 
 /// Why a node's identity could not be loaded or created. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum IdentityError {
     /// The key cannot be read or written.
     #[error("cannot use the node's key {}: {source}", .path.display())]

@@ -21,12 +21,11 @@ use data_encoding::BASE64URL_NOPAD;
 use minicbor::{Decode, Encode};
 use quorum_core::{Instant, wire};
 use std::collections::BTreeMap;
-use std::fmt;
-use std::io;
 use std::net::SocketAddr;
 use std::str::FromStr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use std::{fmt, io};
 
 /// The prefix of every token of this version.
 const PREFIX: &str = "qctl1_";
@@ -74,7 +73,6 @@ impl fmt::Debug for Token {
 
 /// Why a string is not a valid token.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum TokenError {
     /// The token prefix is missing.
     #[error(
@@ -203,7 +201,6 @@ impl Token {
 
 /// Why a secret was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum NotInvited {
     /// Another node has used the invitation.
     #[error("this single-use invitation was already used by another node; create a new one")]
@@ -220,7 +217,6 @@ pub enum NotInvited {
 
 /// Why an invitation could not be created.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum InviteError {
     /// Too many invitations are open.
     #[error("{INVITATIONS_MAX} invitations are already open; wait until one is used or expires")]
@@ -336,7 +332,6 @@ impl Invitations {
     }
 
     /// Restricts this invitation to admitting a witness instead of a node.
-    #[doc(hidden)]
     pub fn reserve_for_witness(&self, token: &Token) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(invitation) = known.get_mut(&random::sha256(&token.secret.0)) {
@@ -346,7 +341,6 @@ impl Invitations {
 
     /// Returns whether `machine` has presented an invitation that is still valid for the given role
     /// (witness or node).
-    #[doc(hidden)]
     pub fn allows(&self, now: Instant, machine: Fingerprint, as_witness: bool) -> bool {
         self.lock_and_prune(now).values().any(|one| {
             one.used_by == Some(machine) && one.open_until > now && one.is_for_witness == as_witness
@@ -371,38 +365,30 @@ impl Invitations {
     }
 }
 
-/// Items for this project's own crates. They may change in any release.
-pub mod internal {
-    use super::{Fingerprint, Instant, Invitations};
+impl Invitation {
+    fn is_open(&self, now: Instant) -> bool {
+        self.used_by.is_none() && self.open_until > now
+    }
+}
 
+impl Invitations {
     /// Notes that the machine which has presented `key` stays listed under `kept`.
-    pub fn note_kept_key(
-        invitations: &Invitations,
-        now: Instant,
-        key: Fingerprint,
-        kept: Fingerprint,
-    ) {
-        let mut known = invitations.lock_and_prune(now);
+    pub fn note_kept_key(&self, now: Instant, key: Fingerprint, kept: Fingerprint) {
+        let mut known = self.lock_and_prune(now);
         for one in known.values_mut().filter(|one| one.used_by == Some(key)) {
             one.kept_key = Some(kept);
         }
     }
 
     /// Ends the invitations that `machine` has used, so that it cannot return with one of them.
-    pub fn revoke_used(invitations: &Invitations, now: Instant, machine: Fingerprint) {
-        let mut known = invitations.lock_and_prune(now);
+    pub fn revoke_used(&self, now: Instant, machine: Fingerprint) {
+        let mut known = self.lock_and_prune(now);
         for one in known
             .values_mut()
             .filter(|one| [one.used_by, one.kept_key].contains(&Some(machine)))
         {
             (one.open_until, one.replaces) = (one.open_until.min(now), None);
         }
-    }
-}
-
-impl Invitation {
-    fn is_open(&self, now: Instant) -> bool {
-        self.used_by.is_none() && self.open_until > now
     }
 }
 

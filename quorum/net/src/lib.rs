@@ -4,7 +4,6 @@
 //! Programs use this crate through the facade `quorum`, whose paths are stable.
 
 pub mod comms;
-mod compat;
 pub mod files;
 pub mod hosted;
 pub mod identity;
@@ -14,6 +13,5 @@ pub mod listen;
 pub mod random;
 pub mod runtime;
 pub mod seat;
-#[doc(hidden)]
 pub mod seat_barrier;
 pub mod version;

@@ -6,8 +6,8 @@ use crate::{files, seat_barrier};
 use quorum_arbiter::host::node_files::{SEAT_BYTES_MAX as BYTES_MAX, SEAT_FILE as FILE};
 use quorum_core::arbitration::{Mode, NodeNumber};
 use quorum_core::ids::ClusterId;
-use quorum_core::times::{Profile, internal};
-use scsi::internal::files::create_dirs;
+use quorum_core::times::Profile;
+use scsi::host::files::create_dirs;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::net::SocketAddr;
@@ -123,7 +123,6 @@ impl Seat {
     }
 
     /// Returns whether the addresses were changed on this machine and have not been announced yet.
-    #[doc(hidden)]
     pub fn has_unannounced_addresses(dir: &Path) -> bool {
         dir.join(NEW_ADDRESS_MARKER_FILE).exists()
     }
@@ -156,7 +155,6 @@ impl Seat {
     }
 
     /// Returns whether a service can start with this membership record.
-    #[doc(hidden)]
     pub fn is_valid(&self) -> bool {
         self.id().is_some() && self.mode().is_some() && profile_of(self).is_some()
     }
@@ -201,8 +199,8 @@ impl Seat {
 
 /// Returns a node's timing profile.
 #[must_use]
-pub fn profile_of(seat: &Seat) -> Option<internal::Profile> {
-    internal::Profile::from_name(&seat.profile)
+pub fn profile_of(seat: &Seat) -> Option<Profile> {
+    Profile::from_name(&seat.profile)
 }
 
 #[cfg(test)]

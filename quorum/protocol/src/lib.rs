@@ -14,10 +14,9 @@
 //! and re-exports them under their supported paths.
 
 pub mod arbitration;
-mod compat;
+mod guards;
 pub mod ids;
 mod instant;
-pub mod internal;
 mod machine;
 pub mod tenancy;
 pub mod times;

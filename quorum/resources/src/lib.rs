@@ -3,7 +3,6 @@
 //! Programs use this crate through the facade `quorum`, whose paths are stable.
 
 pub mod check_program;
-mod compat;
 pub mod fence_agent;
 pub mod kinds;
 pub mod launch;

@@ -10,7 +10,7 @@
 
 use crate::kinds::{Outcome, Trouble};
 use quorum_core::secret::SecretUse;
-use scsi::internal::files::{Readers, create_dirs, create_for};
+use scsi::host::files::{Readers, create_dirs, create_for};
 use std::ffi::OsString;
 use std::fs::{self, DirEntry};
 use std::io::{self, Write};

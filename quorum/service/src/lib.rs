@@ -5,7 +5,6 @@
 //! Programs use this crate through the facade `quorum`, whose paths are stable.
 
 pub mod base;
-mod compat;
 pub mod disks;
 pub mod embedded;
 pub(crate) mod groups;

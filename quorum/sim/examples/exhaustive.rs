@@ -21,7 +21,7 @@ mod model;
 
 use model::{SAFETY_PROPERTY, SmallWorldModel};
 use quorum_core::arbitration::{Guards, Mode};
-use quorum_sim::exhaustive::Scope;
+use quorum_disk_sim::arbitration::exhaustive::Scope;
 use stateright::{Checker as _, Model as _};
 use std::process::ExitCode;
 

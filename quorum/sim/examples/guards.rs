@@ -12,15 +12,15 @@
 #![expect(clippy::print_stdout, reason = "its result is what it prints")]
 
 use quorum_core::arbitration::{Guard, Guards, Mode};
-use quorum_sim::plan::{FixedParameters, NODES_MAX, Plan};
-use quorum_sim::run::run;
-use quorum_sim::world::TimelineDetail;
+use quorum_disk_sim::arbitration::plan::{FixedParameters, NODES_MAX, Plan};
+use quorum_disk_sim::arbitration::run::run;
+use quorum_disk_sim::arbitration::world::TimelineDetail;
 
 fn main() {
     let which = std::env::args().nth(1).unwrap_or_else(|| "all".into());
     let worlds = std::env::args().nth(2).and_then(|text| text.parse().ok());
     let worlds = worlds.unwrap_or(2000);
-    for guard in Guard::ALL {
+    for guard in Guard::without_san() {
         if which == "all" || which == guard.name() {
             find_seed(*guard, worlds);
         }

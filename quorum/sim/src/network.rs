@@ -8,8 +8,8 @@
 //! Forged and corrupted datagrams are not simulated. The protocol layer above the network detects
 //! both, and is tested separately.
 
-use crate::rng::Rng;
 use quorum_core::Instant;
+use quorum_disk_sim::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -110,12 +110,12 @@ impl Network {
     }
 
     /// Drops all future datagrams from `from` to `to`, like a firewall rule for one port.
-    pub fn drop_datagrams(&mut self, from: u8, to: u8) {
+    pub(crate) fn drop_datagrams(&mut self, from: u8, to: u8) {
         self.drops_datagrams.insert((from, to));
     }
 
     /// Cuts all links between two sets of hosts, in both directions.
-    pub fn cut_between(&mut self, these: &[u8], those: &[u8]) {
+    pub(crate) fn cut_between(&mut self, these: &[u8], those: &[u8]) {
         for (this, that) in these
             .iter()
             .flat_map(|a| those.iter().map(move |b| (*a, *b)))

@@ -3,14 +3,12 @@
 use goldenscript::{Argument, Command};
 use quorum_core::change::{NewResource, Setting, Verb};
 use quorum_core::database::{Database, Effect, Refusal, Value};
-use quorum_core::placement::{Clock, Order, Seen, failovers, standing};
+use quorum_core::placement::{Clock, Facts, Order};
 use quorum_core::roll::{Outcome, Reboot, Spec};
 use quorum_core::views::DiskPlace;
 use quorum_core::watchdog::DeviceKind;
 use std::fmt::Write as _;
 use std::time::Duration;
-
-crate::compat::aliases!(typed);
 
 /// Parses `group G [kind=K] [disk=D] [SETTING=V]…`, which creates a group with one resource.
 ///
@@ -123,11 +121,11 @@ pub fn format_order(order: &Order) -> String {
 
 /// Describes each group's state and failover target.
 #[must_use]
-pub fn groups(database: &Database, seen: &Seen, clock: Clock) -> String {
-    let spare = failovers(database, seen, clock);
+pub fn groups(database: &Database, seen: &Facts, clock: Clock) -> String {
+    let spare = seen.failovers(database, clock);
     let mut text = String::new();
     for name in database.names_below("groups") {
-        let Some(standing) = standing(database, seen, clock, name) else {
+        let Some(standing) = seen.standing(database, clock, name) else {
             continue;
         };
         let _ = write!(text, "{name} {}", standing.state);

@@ -1,7 +1,6 @@
 //! Random clusters that start with a network missing, and whose hosts change their addresses.
 
-use quorum_sim::cluster::Report;
-use quorum_sim::cluster::internal::run_with_address_changes;
+use quorum_sim::cluster::{Report, run_with_address_changes};
 use std::collections::BTreeSet;
 
 /// `ADDRESS_SEEDS=N` plays more seeds.

@@ -1,7 +1,6 @@
 //! Random clusters whose wall clocks are stepped during a hold.
 
-use quorum_sim::cluster::Report;
-use quorum_sim::cluster::internal::run_with_clock_steps;
+use quorum_sim::cluster::{Report, run_with_clock_steps};
 use std::collections::BTreeSet;
 
 /// `CLOCK_SEEDS=N` plays more seeds.

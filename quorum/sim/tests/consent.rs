@@ -1,7 +1,6 @@
 //! Dangerous commands on cut-off, slow and evicted nodes.
 
-use quorum_sim::cluster::Report;
-use quorum_sim::cluster::internal::run_with_dangerous_command;
+use quorum_sim::cluster::{Report, run_with_dangerous_command};
 use std::collections::BTreeSet;
 
 /// `CONSENT_SEEDS=N` plays more seeds.

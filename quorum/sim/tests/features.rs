@@ -2,7 +2,13 @@
 
 use quorum_core::level::Level;
 use quorum_core::node::Guards;
-use quorum_sim::cluster::{self, Report, UnfencedRun, internal};
+use quorum_sim::cluster;
+use quorum_sim::cluster::{
+    Report, UnfencedRun, check_disk_forecasts, check_network_forecasts, check_node_forecasts,
+    run_mixed, run_partition, run_with_a_damaged_sector, run_with_data_disks,
+    run_with_faulty_steps, run_with_history, run_with_profile_changes, run_with_recovery,
+    run_with_write_faults, run_without_aptpl,
+};
 
 const SEED: u64 = 1;
 
@@ -23,12 +29,12 @@ fn absent_nodes() {
 
 #[test]
 fn damaged_sector() {
-    assert_safe(&internal::run_with_a_damaged_sector(SEED));
+    assert_safe(&run_with_a_damaged_sector(SEED));
 }
 
 #[test]
 fn data_disks() {
-    assert_safe(&internal::run_with_data_disks(SEED, None));
+    assert_safe(&run_with_data_disks(SEED, None));
 }
 
 #[test]
@@ -38,12 +44,12 @@ fn disk_sets() {
 
 #[test]
 fn failing_writes() {
-    assert_safe(&internal::run_with_write_faults(SEED));
+    assert_safe(&run_with_write_faults(SEED));
 }
 
 #[test]
 fn faulty_steps() {
-    assert_safe(&internal::run_with_faulty_steps(SEED, None));
+    assert_safe(&run_with_faulty_steps(SEED, None));
 }
 
 #[test]
@@ -53,13 +59,13 @@ fn guests() {
 
 #[test]
 fn changes_of_the_profile() {
-    let guards = quorum_core::node::internal::ProfileGuards::ALL_ON;
-    assert_safe(&internal::run_with_profile_changes(SEED, guards));
+    let guards = quorum_core::node::ProfileGuards::ALL_ON;
+    assert_safe(&run_with_profile_changes(SEED, guards));
 }
 
 #[test]
 fn history() {
-    assert_safe(&internal::run_with_history(SEED));
+    assert_safe(&run_with_history(SEED));
 }
 
 #[test]
@@ -74,12 +80,12 @@ fn instances() {
 
 #[test]
 fn mixed_features() {
-    assert_safe(&internal::run_mixed(SEED, true));
+    assert_safe(&run_mixed(SEED, true));
 }
 
 #[test]
 fn no_aptpl() {
-    assert_safe(&internal::run_without_aptpl(SEED));
+    assert_safe(&run_without_aptpl(SEED));
 }
 
 #[test]
@@ -94,7 +100,7 @@ fn order_and_priority() {
 
 #[test]
 fn partition() {
-    assert_safe(&internal::run_partition(SEED, None, Level::TWO, true));
+    assert_safe(&run_partition(SEED, None, Level::OLDEST, true));
 }
 
 #[test]
@@ -109,7 +115,7 @@ fn racks() {
 
 #[test]
 fn retries() {
-    assert_safe(&internal::run_with_recovery(SEED, true));
+    assert_safe(&run_with_recovery(SEED, true));
 }
 
 #[test]
@@ -139,7 +145,7 @@ fn replicated_database() {
 
 #[test]
 fn forecasts() {
-    internal::check_disk_forecasts();
-    internal::check_network_forecasts(SEED..SEED + 1);
-    internal::check_node_forecasts(SEED..SEED + 1);
+    check_disk_forecasts();
+    check_network_forecasts(SEED..SEED + 1);
+    check_node_forecasts(SEED..SEED + 1);
 }

@@ -9,8 +9,8 @@
 use qlog::storage::MemoryStorage;
 use qlog::{Aligned, Claim, Cluster, Fencing, Format, Log, Lsn, Owner, Storage};
 use quorum_core::database::{Database, Transaction, TransactionPayload};
-use quorum_core::disks::internal::{damage_in, restore};
 use quorum_core::disks::manager::{InitialState, LogClaim, Replayed};
+use quorum_core::disks::{damage_in, restore};
 use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
 use quorum_core::wire::to_bytes;
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 
 use crate::whole::run_script;
 use crate::worlds::read_script;
-use quorum_core::node::internal::{ProfileGuard as Guard, ProfileGuards as Guards};
-use quorum_sim::cluster::internal::script_with_profile_guards;
+use quorum_core::node::{ProfileGuard as Guard, ProfileGuards as Guards};
+use quorum_sim::cluster::script_with_profile_guards;
 
 /// Returns a script that needs `guard`, and what it prints only without it.
 const fn damage_without(guard: Guard) -> (&'static str, &'static str) {

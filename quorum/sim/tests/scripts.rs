@@ -22,6 +22,7 @@ fn run(path: &Path) {
         "absence",
         "cluster",
         "giving_way",
+        "migration",
         "node",
         "power",
         "profile",

@@ -2,8 +2,8 @@
 //! machine script and as a full simulation.
 //!
 //! The counterexamples are numbered: there are 14 for persistent reservations and 6 for SCSI-2.
-//! Their machine scripts are in `quorum/core/testscripts/arbitration` and run there. Each world is
-//! either a script with several machines and all checkers, or a seed. Such a seed fails when the
+//! Their machine scripts are in `quorum/disk-sim/testscripts/arbitration` and run there. Each world
+//! is either a script with several machines and all checkers, or a seed. Such a seed fails when the
 //! guard against the counterexample is disabled (`guards.rs`).
 
 use crate::worlds;
@@ -180,7 +180,7 @@ fn all_trace_numbers() -> Vec<String> {
 
 fn read_core_script(script: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../core/testscripts/arbitration")
+        .join("../disk-sim/testscripts/arbitration")
         .join(script);
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }

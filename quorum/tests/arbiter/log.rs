@@ -5,9 +5,10 @@ use qlog::{Cluster, Entry, Format, Log, Lsn, Replay, Storage, WriteError};
 use quorum::arbiter::{Arbiter, ArbiterEvent, Ownership, Stage};
 use quorum::log::{Claimed, LogError, claim};
 use quorum::lun::{Lun, LunStorage};
-use quorum_core::arbitration::{Event, Stopped};
+use quorum_protocol::arbitration::{Event, Stopped};
 use scsi::device::fault::Fault;
 use scsi::device::{Completion, Data, Device, DeviceError, ResetError};
+use scsi::disk::{Options, Purpose};
 use scsi::emulated;
 use scsi::reservation::{Answer, RegisterOptions, ReservationType, ResetScope, Verb};
 use scsi::wire::cdb::{Access, BlockRange, Cdb, Command};
@@ -42,11 +43,22 @@ impl World {
         create_log(&self.lun("operator").unfenced(), cluster);
     }
 
-    fn start_with_log(&self, node: u8) -> Owner {
-        let nexus = format!("n{node}");
-        let log = Box::new(self.lun(&nexus).reader());
-        let paths = vec![self.disk(&nexus)];
-        Owner::start_feeding(Arbiter::start_with_log(paths, log, self.settings(node)).unwrap())
+    /// Starts an arbiter on the disk and its log, with `path` for its reservation commands.
+    fn start_with_path(&self, node: u8, path: Box<dyn Reservations>) -> Arbiter {
+        let name = format!("emu:{}?nexus=n{node}", self.0.join("disk").display());
+        let options = Options {
+            bound: TIMEOUT,
+            purpose: Purpose::Arbitrate,
+            ..Options::default()
+        };
+        let mut disk = scsi::disk::open(&name, &options).unwrap();
+        let lun = Lun::on_disk(&mut disk, TIMEOUT).unwrap();
+        disk.paths[0].reservations = path;
+        Arbiter::start_on_disk(disk, Some(&lun), self.settings(node)).unwrap()
+    }
+
+    fn start_owner(&self, node: u8) -> Owner {
+        Owner::start_feeding(self.start_with_path(node, self.disk(&format!("n{node}"))))
     }
 
     fn claim(
@@ -104,7 +116,7 @@ fn append(log: &Log<LunStorage>, text: &str) {
 fn parked_disk_is_taken_at_once_and_the_next_epoch_continues_its_log() {
     let world = World::new();
     world.create_log("alpha");
-    let mut first = world.start_with_log(1);
+    let mut first = world.start_owner(1);
     let ownership = first.wait_until_held();
     let Claimed { log, replay, .. } = world.claim(1, &ownership).unwrap();
     assert_eq!((log.epoch().0, replay.0.len()), (1, 0));
@@ -129,7 +141,7 @@ fn parked_disk_is_taken_at_once_and_the_next_epoch_continues_its_log() {
         "the holder is still registered"
     );
 
-    let mut second = world.start_with_log(2);
+    let mut second = world.start_owner(2);
     let ownership = second.wait_until_held();
     let taken = second.seen.iter().find_map(|notice| match notice.what {
         ArbiterEvent::Arbitration(Event::Taking { victim, .. }) => Some((notice.at, victim)),
@@ -155,7 +167,7 @@ fn parked_disk_is_taken_at_once_and_the_next_epoch_continues_its_log() {
 fn a_deposed_owners_append_fails_and_its_log_has_ended() {
     let world = World::new();
     world.create_log("alpha");
-    let mut owner = world.start_with_log(1);
+    let mut owner = world.start_owner(1);
     let ownership = owner.wait_until_held();
     let Claimed { log, .. } = world.claim(1, &ownership).unwrap();
     append(&log, "acknowledged");
@@ -201,7 +213,7 @@ fn a_deposed_owners_append_fails_and_its_log_has_ended() {
 fn a_log_of_another_cluster_is_not_claimed() {
     let world = World::new();
     world.create_log("beta");
-    let mut owner = world.start_with_log(1);
+    let mut owner = world.start_owner(1);
     let ownership = owner.wait_until_held();
     let refused = world.claim(1, &ownership).unwrap_err();
     assert!(matches!(refused, LogError::Foreign { .. }), "{refused}");
@@ -211,7 +223,7 @@ fn a_log_of_another_cluster_is_not_claimed() {
 fn log_can_be_claimed_again_after_a_unit_attention() {
     let world = World::new();
     world.create_log("alpha");
-    let mut owner = world.start_with_log(1);
+    let mut owner = world.start_owner(1);
     let ownership = owner.wait_until_held();
     let Claimed { log, .. } = world.claim(1, &ownership).unwrap();
     append(&log, "before");
@@ -455,8 +467,7 @@ fn superseded_owner_cannot_write_while_it_releases_the_disk() {
         leaving: leaving_in,
         resume: resume_rx,
     };
-    let log = Box::new(world.lun("n1").reader());
-    let arbiter = Arbiter::start_with_log(vec![Box::new(path)], log, world.settings(1)).unwrap();
+    let arbiter = world.start_with_path(1, Box::new(path));
     let mut owner = Owner::start_feeding(arbiter);
     let ownership = owner.wait_until_held();
     // The test claims the log without notifying the arbiter. To the arbiter, the epoch on the disk

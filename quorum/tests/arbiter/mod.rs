@@ -19,10 +19,10 @@ mod unresponsive_disk;
 use quorum::arbiter::{
     Arbiter, ArbiterEvent, LockError, Notice, Notices, SerialNotice, Settings, Stage, StartError,
 };
-use quorum_core::arbitration::{
+use quorum_protocol::arbitration::{
     Config, Event, KeyParts, Mode, NodeNumber, PathId, Refused, Stopped,
 };
-use quorum_core::times::{Profile, Times};
+use quorum_protocol::times::{Profile, Times};
 use scsi::device::bounded::BoundedReservations;
 use scsi::emulated;
 use scsi::reservation::{

@@ -5,7 +5,7 @@ use qlog::{Log, Lsn, Storage};
 use quorum::arbiter::{Arbiter, ArbiterEvent, Ownership};
 use quorum::log::claim;
 use quorum::lun::{Lun, LunStorage};
-use quorum_core::arbitration::{Event, PathId, Stopped};
+use quorum_protocol::arbitration::{Event, PathId, Stopped};
 use scsi::device::{Completion, Data, Device, DeviceError, ResetError};
 use scsi::disk::{Disk, Options};
 use scsi::reservation::ResetScope;

@@ -3,7 +3,7 @@
 
 use super::{Owner, World};
 use quorum::arbiter::{Arbiter, ArbiterEvent, LockError, StartError};
-use quorum_core::arbitration::{BarrierKind, Event, KeyParts, Stopped};
+use quorum_protocol::arbitration::{BarrierKind, Event, KeyParts, Stopped};
 use scsi::reservation::{Capabilities, Exchange, Verb};
 use scsi::reservations::Reservations;
 use std::sync::{Arc, Condvar, Mutex};

@@ -2,7 +2,7 @@
 
 use super::namespace::{Neighbour, run_in_namespace, run_on_host};
 use super::{TestDir, error_of, ignore_progress, place, refusal, until};
-use quorum::kinds::{Kind, address};
+use quorum_resources::kinds::{Kind, address};
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

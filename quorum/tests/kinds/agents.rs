@@ -4,7 +4,7 @@
 
 use super::namespace::{print_uncaptured, run_in_namespace, run_on_host};
 use super::{ignore_progress, place};
-use quorum::kinds::{Outcome, ocf};
+use quorum_resources::kinds::{Outcome, ocf};
 use std::path::Path;
 
 /// One agent, and what it needs to run here.

@@ -1,7 +1,7 @@
 //! Which commands hand their work to a daemon. The tests only read them.
 
 use super::TestDir;
-use quorum::kinds::handed_on::detect_on_this_node;
+use quorum_resources::kinds::handed_on::detect_on_this_node;
 use std::collections::BTreeMap;
 
 fn delegates(dir: &TestDir, command: &str) -> bool {

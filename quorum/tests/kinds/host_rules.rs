@@ -1,8 +1,8 @@
 //! The settings with which a host would activate a group's volume itself.
 
 use super::TestDir;
-use quorum_core::resource::internal::Source;
-use quorum_resources::kinds::internal::{BrokenRule, broken_rules};
+use quorum_core::data_disks::Source;
+use quorum_resources::kinds::{BrokenRule, broken_rules};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;

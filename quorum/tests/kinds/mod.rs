@@ -13,7 +13,7 @@ mod ocf;
 mod probe;
 mod program;
 
-use quorum::kinds::{Kind, Outcome, Place, Trouble};
+use quorum_resources::kinds::{Kind, Outcome, Place, Trouble};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -3,7 +3,7 @@
 use super::address::{addresses, client};
 use super::namespace::{run_in_namespace, run_on_host};
 use super::{TestDir, error_of, ignore_progress, place, refusal, until};
-use quorum::kinds::{Kind, Place, ocf};
+use quorum_resources::kinds::{Kind, Place, ocf};
 use std::path::Path;
 
 /// An agent that records its actions and environment, and evaluates its parameter `does`.

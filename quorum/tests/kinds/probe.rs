@@ -2,7 +2,7 @@
 
 use super::namespace::run_in_namespace;
 use super::{LONG_TIMEOUT, error_of, ignore_progress, place, refusal};
-use quorum::kinds::{Kind, probe};
+use quorum_resources::kinds::{Kind, probe};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;

@@ -2,7 +2,7 @@
 
 use super::namespace::{run_in_namespace, run_on_host};
 use super::{TestDir, error_of, ignore_progress, place, refusal, until};
-use quorum::kinds::{Kind, Place, program};
+use quorum_resources::kinds::{Kind, Place, program};
 use std::path::Path;
 
 /// Creates a resource from this script, with these parameters.

@@ -8,8 +8,8 @@
 mod hung_fs;
 
 use hung_fs::HungFs;
-use quorum::block::{in_use, partitions};
-use quorum::kinds::{Kind, Place, filesystem};
+use quorum_arbiter::block::{in_use, partitions};
+use quorum_resources::kinds::{Kind, Place, filesystem};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};

@@ -18,7 +18,7 @@ use std::process::{Command, Output};
 fn run_on_own_host(test: &str, shared: &Path) -> Option<Output> {
     let program = std::env::current_exe().unwrap();
     let has = |path| Path::new(path).exists();
-    let cgroup = quorum::keeper::Cgroup::root().unwrap();
+    let cgroup = quorum_arbiter::keeper::Cgroup::root().unwrap();
     let is_root = nix::unistd::geteuid().is_root();
     if !is_root || !has("/lib/systemd/systemd") || cgroup.is_none() {
         test_support::skip("it needs root, cgroup2 and systemd");

@@ -5,8 +5,8 @@ use super::on_host::{
     HEARTBEAT_UNIT, adopt_service, install_unit, is_frozen, read_command_log, read_heartbeats,
     service_resource, shared_path, start, systemctl, until, wait_for_heartbeat,
 };
-use quorum::kinds::handed_on::detect_on_this_node;
-use quorum::kinds::unit::{release, stop_stray_service};
+use quorum_resources::kinds::handed_on::detect_on_this_node;
+use quorum_resources::kinds::unit::{release, stop_stray_service};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;

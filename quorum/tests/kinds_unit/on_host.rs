@@ -1,7 +1,7 @@
 //! The tests that run on the test host, whose process 1 is a private systemd.
 
-use quorum::kinds::unit::{self, adopt, exists, release};
-use quorum::kinds::{Kind, Place};
+use quorum_resources::kinds::unit::{adopt, exists, release};
+use quorum_resources::kinds::{Kind, Place, unit};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -467,7 +467,7 @@ fn adoption_names_the_unit_that_starts_the_service_at_boot() {
 
 /// Silences a resource as a monitor does that can start no more threads.
 pub(super) fn silence_without_threads(kind: &mut dyn Kind) {
-    quorum_arbiter::internal::periodic::reserve().unwrap();
+    quorum_arbiter::process::periodic::reserve().unwrap();
     std::thread::scope(|scope| {
         scope.spawn(|| {
             // The kernel denies new threads to a thread that has unshared its PID namespace.

@@ -4,10 +4,8 @@ use super::on_host::{
     install_unit, is_frozen, read_command_log, read_heartbeats, silence_without_threads, start,
     systemctl, until, wait_for_heartbeat,
 };
-use quorum::kinds::unit::{release, stop_stray_service};
-use quorum::kinds::{Kind, Place, open};
-use quorum_resources::kinds::internal::last_run_s;
-use quorum_resources::kinds::unit::TimerUnits;
+use quorum_resources::kinds::unit::{TimerUnits, release, stop_stray_service};
+use quorum_resources::kinds::{Kind, Place, last_run_s, open};
 use std::fs::{self, File};
 use std::time::{Duration, SystemTime};
 

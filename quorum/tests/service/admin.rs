@@ -2,10 +2,9 @@
 
 use super::{Recorder, TestDir};
 use nix::sys::stat::{Mode, SFlag, mknod};
-use quorum::service::admin::{
-    AdminClient, AdminError, AdminServer, AdminSettings, Ask, Outcome, Problem, Verb,
-};
 use quorum::service::requests::{GetEvents, MoveGroup, ReleaseGroup, StartGroup};
+use quorum_api::admin::{AdminClient, AdminError, Outcome, Problem};
+use quorum_service::http::{AdminServer, AdminSettings, Ask, Verb};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::fs::PermissionsExt;
@@ -57,8 +56,11 @@ fn request_arrives_intact_with_its_caller_and_gets_a_response() {
         ask.reply.answer(answer);
     });
     let query = [("since", "7.12"), ("of", "a b&c=é")];
-    let answer: Value = service.client.get("/groups/a b", &query, TIMEOUT).unwrap();
-    assert_eq!(answer["path"], "/groups/a b");
+    let answer: Value = service
+        .client
+        .get("/plan/node-fails/a b", &query, TIMEOUT)
+        .unwrap();
+    assert_eq!(answer["path"], "/plan/node-fails/a b");
     assert_eq!(answer["query"], json!({"since": "7.12", "of": "a b&c=é"}));
     assert_eq!(
         (&answer["changes"], &answer["body"]),
@@ -67,7 +69,7 @@ fn request_arrives_intact_with_its_caller_and_gets_a_response() {
     assert_eq!(answer["operator"], true);
     assert!(answer["who"].as_str().unwrap().ends_with("@b"), "{answer}");
     let body = json!({"move": "web"});
-    let answer: Value = service.client.post("/groups", &body, TIMEOUT).unwrap();
+    let answer: Value = service.client.post("/groups/web", &body, TIMEOUT).unwrap();
     assert_eq!((&answer["changes"], &answer["body"]), (&json!(true), &body));
 }
 
@@ -108,7 +110,9 @@ fn a_typed_request_is_read_as_it_was_sent() {
     let get = |query: &[(&str, &str)]| client.get::<Value>("/events", query, TIMEOUT).unwrap();
     let after = |after: u64, follow: bool| json!({ "after": after, "follow": follow });
     assert_eq!(get(&[("after", "7"), ("follow", "")]), after(7, true));
-    assert_eq!(get(&[("after", "-1"), ("other", "x")]), after(0, false));
+    assert_eq!(get(&[]), after(0, false));
+    let error = client.get::<Value>("/events", &[("after", "-1")], TIMEOUT);
+    assert!(error.unwrap_err().to_string().contains("expected a number"));
     let group = "web/stop".to_owned();
     let error = client.ask(&StartGroup { group }, TIMEOUT).unwrap_err();
     assert!(error.to_string().contains("invalid name"), "{error}");
@@ -138,7 +142,7 @@ fn problem_reaches_the_client_unchanged() {
     let service = Service::new(move |ask| ask.reply.fail(for_handler.clone()));
     let error = service
         .client
-        .get::<Value>("/groups/web", &[], TIMEOUT)
+        .get::<Value>("/status", &[], TIMEOUT)
         .unwrap_err();
     let AdminError::Problem(found) = error else {
         panic!("{error:?}");
@@ -151,13 +155,13 @@ fn unanswered_request_fails_with_an_unknown_outcome() {
     let waiting = Recorder::new();
     let kept = waiting.clone();
     let service = Service::new(move |ask| {
-        if ask.path != "/drop" {
+        if ask.path != "/groups/drop" {
             kept.push(ask);
         }
     });
     for (path, code, within) in [
-        ("/drop", 112, TIMEOUT),
-        ("/keep", 33, Duration::from_millis(50)),
+        ("/groups/drop", 112, TIMEOUT),
+        ("/groups/keep", 33, Duration::from_millis(50)),
     ] {
         let error = service
             .client
@@ -237,7 +241,7 @@ fn requests_of_other_programs_get_clear_refusals() {
     };
     let end = "host: q\r\nconnection: close\r\n";
     let answer = ask(&format!(
-        "POST / HTTP/1.1\r\n{end}content-length: 1\r\n\r\n7"
+        "POST /groups/web HTTP/1.1\r\n{end}content-length: 1\r\n\r\n7"
     ));
     assert!(
         answer.starts_with("HTTP/1.1 200") && answer.ends_with("\r\n\r\n7"),
@@ -245,7 +249,7 @@ fn requests_of_other_programs_get_clear_refusals() {
     );
     for (request, word) in [
         (
-            format!("POST / HTTP/1.1\r\n{end}content-length: 3\r\n\r\n{{\"a"),
+            format!("POST /groups/web HTTP/1.1\r\n{end}content-length: 3\r\n\r\n{{\"a"),
             "invalid request",
         ),
         (
@@ -253,11 +257,11 @@ fn requests_of_other_programs_get_clear_refusals() {
             "method DELETE is not supported",
         ),
         (
-            format!("GET /?%ff=%ff&a&a=%zz HTTP/1.1\r\n{end}\r\n"),
+            format!("GET /status?%ff=%ff&a&a=%zz HTTP/1.1\r\n{end}\r\n"),
             "HTTP/1.1 ",
         ),
         (
-            format!("POST / HTTP/1.1\r\n{end}content-length: 99999999999\r\n\r\n"),
+            format!("POST /groups/web HTTP/1.1\r\n{end}content-length: 99999999999\r\n\r\n"),
             "exceeds the limit",
         ),
         ("hello\r\n\r\n".to_owned(), "HTTP/1.1 400"),
@@ -299,7 +303,9 @@ fn idle_connections_of_another_user_leave_room_for_operators() {
     let lines = BufReader::new(idle_clients.stdout.take().unwrap()).lines();
     let mut lines = lines.map_while(Result::ok);
     assert!(lines.any(|line| line.ends_with("crowded")));
-    let answer: Value = AdminClient::new(&socket).get("/", &[], TIMEOUT).unwrap();
+    let answer: Value = AdminClient::new(&socket)
+        .get("/status", &[], TIMEOUT)
+        .unwrap();
     assert_eq!(answer, "here");
     // The child exits when its standard input is closed.
     drop(idle_clients.stdin.take());

@@ -1,9 +1,9 @@
 //! Heartbeats between nodes.
 
 use super::{Recorder, new_identity};
-use quorum::service::comms::{BeatEvent, Beats, Outgoing, Peer, Peers};
-use quorum::service::identity::Identity;
 use quorum_core::ids::NodeNumber;
+use quorum_net::comms::{BeatEvent, Beats, Outgoing, Peer, Peers};
+use quorum_net::identity::Identity;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

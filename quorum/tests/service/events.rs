@@ -1,7 +1,7 @@
 //! The journal of a node.
 
 use super::TestDir;
-use quorum::service::events::{Journal, NewJournalEvent};
+use quorum_service::base::journal::{Journal, NewJournalEvent};
 use std::io::Write;
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Keys and their files.
 
 use super::TestDir;
-use quorum::service::identity::{Identity, IdentityError};
+use quorum_net::identity::{Identity, IdentityError};
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 

@@ -2,9 +2,9 @@
 
 use super::{Recorder, new_identity};
 use quorum::arbiter::now;
-use quorum::service::comms::{JoinError, RecordEvent, Records, join};
-use quorum::service::identity::Identity;
-use quorum::service::invite::{Invitations, Token};
+use quorum_net::comms::{JoinError, RecordEvent, Records, join};
+use quorum_net::identity::Identity;
+use quorum_net::invite::{Invitations, Token};
 use std::sync::Arc;
 use std::time::Duration;
 

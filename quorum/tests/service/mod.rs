@@ -18,7 +18,7 @@ mod join;
 mod records;
 mod store;
 
-use quorum::service::identity::Identity;
+use quorum_net::identity::Identity;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Condvar, Mutex};

@@ -1,10 +1,10 @@
 //! Messages between nodes.
 
 use super::{Recorder, new_identity};
-use quorum::service::comms::{NotSent, Peer, Peers, RecordEvent, Records};
-use quorum::service::identity::Identity;
-use quorum::service::invite::Invitations;
 use quorum_core::ids::NodeNumber;
+use quorum_net::comms::{NotSent, Peer, Peers, RecordEvent, Records};
+use quorum_net::identity::Identity;
+use quorum_net::invite::Invitations;
 use std::sync::{Arc, Mutex};
 
 struct Node {

@@ -1,10 +1,10 @@
 //! Tests of the database replica on a node's disk.
 
 use super::{Recorder, TestDir};
-use quorum::service::store::{Store, StoreNotice, StoreWriter};
 use quorum_core::database::{Database, Effect, Transaction, TransactionPayload, Value};
 use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
 use quorum_core::update::Record;
+use quorum_service::base::store::{Store, StoreNotice, StoreWriter};
 
 const CLUSTER: ClusterId = ClusterId([7; 16]);
 
@@ -108,7 +108,7 @@ fn damaged_replica_is_set_aside_and_the_previous_one_is_used() {
     assert_eq!(read.position().place, 1);
     let [
         StoreNotice::SetAside { path: aside, .. },
-        StoreNotice::OlderCopy,
+        StoreNotice::OlderReplica,
     ] = &notices[..]
     else {
         panic!("{notices:?}");

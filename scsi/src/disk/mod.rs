@@ -16,7 +16,6 @@
 #[cfg(any(feature = "linux", feature = "initiator"))]
 pub(crate) mod attempt;
 mod identity;
-pub mod internal;
 mod open_error;
 #[cfg(any(feature = "linux", feature = "emulated", feature = "initiator"))]
 pub(crate) mod paths;
@@ -24,11 +23,28 @@ pub(crate) mod paths;
 pub(crate) mod probe;
 #[cfg(any(feature = "linux", feature = "initiator"))]
 pub(crate) mod same_unit;
+mod sessions;
 mod spelling;
 mod usage;
 
-pub use identity::{Address, Identity};
+#[cfg(feature = "linux")]
+pub use crate::linux::confirm::foreign_paths;
+#[cfg(feature = "linux")]
+pub use crate::linux::partitions::{disk_of_partition, partition_mappings};
+#[cfg(all(feature = "linux", feature = "initiator"))]
+pub use crate::linux::path_states::kernel_states;
+#[cfg(feature = "linux")]
+pub use crate::linux::scsi_paths::{NewPaths, adapter_transfer_bytes};
+pub use identity::{Address, Identity, has_name, is_same_unit};
 pub use open_error::OpenError;
+#[cfg(all(feature = "linux", feature = "initiator"))]
+pub use probe::{Attentions, PathProbe, PathState};
+#[cfg(any(feature = "linux", feature = "initiator"))]
+pub use same_unit::doubt_identity;
+#[cfg(feature = "initiator")]
+pub use sessions::preview_arbiter;
+pub use sessions::{ArbiterPreview, PlannedSession, open_patiently, open_promptly};
+pub use spelling::{has_typed_name, has_typed_prefix};
 pub use usage::{Usage, UsageKind};
 
 use crate::device::Device;
@@ -36,8 +52,6 @@ use crate::reservation::NexusId;
 use crate::reservations::Reservations;
 use std::fmt;
 use std::time::Duration;
-
-crate::compat::aliases!(disk);
 
 /// The access method through which reservation operations reach the disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -117,6 +131,33 @@ pub struct Disk {
     /// Notes for the user on how the disk was opened, such as a skipped path or an access method
     /// that supports fewer operations.
     pub remarks: Vec<String>,
+    /// The remarks about the paths that could not be opened, which appear nowhere else.
+    pub unopened_paths: Vec<String>,
+}
+
+/// What opening the paths of a disk has found.
+#[cfg(any(feature = "linux", feature = "initiator"))]
+#[derive(Debug, Default)]
+pub(crate) struct Remarks {
+    pub(crate) all: Vec<String>,
+    pub(crate) unopened_paths: Vec<String>,
+}
+
+#[cfg(any(feature = "linux", feature = "initiator"))]
+impl Remarks {
+    pub(crate) fn push(&mut self, remark: String) {
+        self.all.push(remark);
+    }
+
+    pub(crate) fn retry_path(&mut self, error: &OpenError) {
+        self.push(format!("a path will be retried later: {error}"));
+    }
+
+    pub(crate) fn omit_path(&mut self, error: &OpenError) {
+        let remark = format!("a path was left out: {error}");
+        self.unopened_paths.push(remark.clone());
+        self.push(remark);
+    }
 }
 
 /// Why the disk is opened.
@@ -239,7 +280,7 @@ fn open_waiting(
         Some("emu") => open_emulated(name, options),
         Some("iscsi") => open_iscsi(name, options, wait, patience),
         Some("iser") => Err(OpenError::BadName {
-            name: crate::internal::passwords::redact(name),
+            name: crate::passwords::redact(name),
             why: "iSER needs the kernel's initiator; log in with iscsiadm".to_owned(),
         }),
         Some(_) | None => open_node(name, options),

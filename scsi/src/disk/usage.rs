@@ -23,6 +23,8 @@ pub enum UsageKind {
         holder: String,
         /// A description of the stacked device (`lvm vg-lv`, `md raid1`, `multipath`).
         what: String,
+        /// Whether the stacked device is a logical volume.
+        is_lvm: bool,
     },
     /// The node may be mounted or used as swap space, because the kernel's tables are unreadable.
     Unknown {
@@ -50,7 +52,9 @@ impl fmt::Display for Usage {
             }
             UsageKind::Root => write!(f, "{node} carries this host's root file system"),
             UsageKind::Swap => write!(f, "{node} is in use as swap"),
-            UsageKind::HeldBy { holder, what } => write!(f, "{node} is held by {holder} ({what})"),
+            UsageKind::HeldBy { holder, what, .. } => {
+                write!(f, "{node} is held by {holder} ({what})")
+            }
             UsageKind::Unknown { why } => write!(f, "{node} may be in use (cannot read {why})"),
         }
     }

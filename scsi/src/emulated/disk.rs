@@ -34,6 +34,7 @@ pub(crate) fn open_disk(name: &str, options: &Options<'_>) -> Result<Disk, OpenE
         paths: vec![path],
         usages: Vec::new(),
         attached: Vec::new(),
+        unopened_paths: Vec::new(),
         remarks: vec![format!(
             "emulated, behaviour {}: reservations apply only to processes on this host",
             unit.config().behaviour

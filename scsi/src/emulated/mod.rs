@@ -38,8 +38,6 @@ use crate::logical_unit::LogicalUnit;
 use std::path::PathBuf;
 use std::time::Duration;
 
-crate::compat::aliases!(emulated);
-
 /// Why an emulated disk could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum EmulatedError {

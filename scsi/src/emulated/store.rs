@@ -25,7 +25,7 @@
 //! damaged.
 
 use super::name::Name;
-use crate::internal::files::open_disk;
+use crate::host::files::open_disk;
 use crate::logical_unit::{Behaviour, Config, IMAGE_BYTES_MAX, ImageError, LogicalUnit};
 use crc32fast::hash as crc32;
 use std::fs::File;

@@ -17,8 +17,6 @@
 
 use std::fmt;
 
-crate::compat::aliases!(iscsi::chap);
-
 /// RFC 7143 12.1.3: a challenge has at most 1024 bytes.
 const BINARY_BYTES_MAX: usize = 1024;
 

@@ -21,8 +21,6 @@
 use super::pdu::Digests;
 use super::text::{IRRELEVANT, NOT_UNDERSTOOD, Pairs, REJECT, number};
 
-crate::compat::aliases!(iscsi::negotiation);
-
 /// One side's preferences and limits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Preferences {

@@ -11,8 +11,6 @@
 
 use std::fmt;
 
-crate::compat::aliases!(iscsi::text);
-
 /// Maximum number of pairs in one text. A whole login uses about 25 pairs, and discovering one
 /// target uses 2.
 pub const PAIRS_MAX: usize = 256;

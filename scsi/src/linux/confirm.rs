@@ -134,7 +134,7 @@ impl Reservations for Guarded {
             Ok(left) => self.verbs.perform(verb, left),
             Err(why) => return Answer::NotSent(self.query.check.unsent(why)).into(),
         };
-        if crate::internal::is_path_failure(&exchange.answer) {
+        if crate::procedures::is_path_failure(&exchange.answer) {
             self.query.check.doubt();
         }
         exchange

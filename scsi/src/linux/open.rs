@@ -28,11 +28,10 @@ use super::scsi_paths::{ScsiPath, open_all};
 use super::sg_io::SgIo;
 use super::sysfs::Roots;
 use super::users::Inventory;
-use crate::compat::texts::UNOPENED_PATH;
 use crate::device::DeviceError;
 use crate::disk::paths::{attach_blocks, open_with_timeout, path_from_verbs};
 use crate::disk::same_unit::{SameUnit, Unconfirmed, read_names};
-use crate::disk::{AccessMethod, Disk, OpenError, Options, Path, Purpose, Usage};
+use crate::disk::{AccessMethod, Disk, OpenError, Options, Path, Purpose, Remarks, Usage};
 use crate::reservations::{OverDevice, Reservations};
 use nix::libc;
 use std::cell::RefCell;
@@ -131,7 +130,7 @@ impl Host<'_> {
     }
 
     fn open_scsi(&self, disk: &ScsiDisk) -> Result<Disk, OpenError> {
-        let mut remarks = Vec::new();
+        let mut remarks = Remarks::default();
         let path = if self.uses_ioc_pr(&mut remarks)? {
             let names = identity::lock_names_of_scsi(disk);
             let reader = self.scsi_reader(Some(disk));
@@ -152,13 +151,14 @@ impl Host<'_> {
             paths: vec![path],
             usages: self.usages(|inventory| inventory.scsi_usages(disk)),
             attached: Vec::new(),
-            remarks,
+            remarks: remarks.all,
+            unopened_paths: remarks.unopened_paths,
         })
     }
 
     /// Returns whether to use `IOC_PR_*` rather than SG_IO, based on the options or else on
     /// privileges.
-    fn uses_ioc_pr(&self, remarks: &mut Vec<String>) -> Result<bool, OpenError> {
+    fn uses_ioc_pr(&self, remarks: &mut Remarks) -> Result<bool, OpenError> {
         let by_kernel = match self.options.via {
             None => !self.privileges.sys_rawio,
             Some(AccessMethod::SgIo) => false,
@@ -289,7 +289,7 @@ impl Host<'_> {
         paths: &[ScsiDisk],
         lock_names: Vec<String>,
     ) -> Result<Disk, OpenError> {
-        let mut remarks = Vec::new();
+        let mut remarks = Remarks::default();
         if self.uses_ioc_pr(&mut remarks)? {
             return self.open_map(map, paths, &[], lock_names);
         }
@@ -326,7 +326,7 @@ impl Host<'_> {
         if !path_by_path || namespaces.is_empty() {
             return self.open_map(map, &[], namespaces, lock_names);
         }
-        let mut remarks = Vec::new();
+        let mut remarks = Remarks::default();
         let namespace = self.namespace(map, &namespaces[0]);
         let now = |block: &String| self.open_nvme_path(&namespace, block);
         let later = |block: &String| Some(self.nvme_path(&namespace, block));
@@ -373,7 +373,7 @@ impl Host<'_> {
         lock_names: Vec<String>,
     ) -> Result<Disk, OpenError> {
         let node = self.roots.node(map);
-        let mut remarks = Vec::new();
+        let mut remarks = Remarks::default();
         match self.options.via {
             None | Some(AccessMethod::IocPr) => {}
             Some(
@@ -418,7 +418,7 @@ impl Host<'_> {
         paths: &[P],
         now: impl Fn(&P) -> Result<Path, OpenError>,
         later: impl Fn(&P) -> Option<Result<Path, OpenError>>,
-        remarks: &mut Vec<String>,
+        remarks: &mut Remarks,
     ) -> Result<Vec<Path>, OpenError> {
         let mut opened = Vec::new();
         let mut failed = Vec::new();
@@ -439,9 +439,9 @@ impl Host<'_> {
             let again = self.options.purpose == Purpose::Arbitrate && may_open;
             if let Some(path) = again.then(|| later(path)).flatten() {
                 opened.push(path?);
-                remarks.push(format!("a path will be retried later: {error}"));
+                remarks.retry_path(&error);
             } else {
-                remarks.push(format!("{UNOPENED_PATH}: {error}"));
+                remarks.omit_path(&error);
             }
         }
         Ok(opened)
@@ -452,7 +452,7 @@ impl Host<'_> {
         map: &str,
         (paths, namespaces): (&[ScsiDisk], &[String]),
         opened: Vec<Path>,
-        remarks: Vec<String>,
+        remarks: Remarks,
     ) -> Disk {
         Disk {
             name: self.name.to_owned(),
@@ -460,7 +460,8 @@ impl Host<'_> {
             paths: opened,
             usages: self.usages(|inventory| inventory.multipath_usages(map, paths, namespaces)),
             attached: Vec::new(),
-            remarks,
+            remarks: remarks.all,
+            unopened_paths: remarks.unopened_paths,
         }
     }
 
@@ -487,6 +488,7 @@ impl Host<'_> {
             usages: self.usages(|inventory| inventory.nvme_usages(block)),
             attached: Vec::new(),
             remarks: Vec::new(),
+            unopened_paths: Vec::new(),
         })
     }
 }
@@ -507,7 +509,7 @@ pub(super) fn ensure_same_disk(
     wanted: &str,
     found: crate::disk::Identity,
 ) -> Result<(), OpenError> {
-    if crate::disk::internal::has_name(&found, wanted) {
+    if crate::disk::has_name(&found, wanted) {
         return Ok(());
     }
     let found = found

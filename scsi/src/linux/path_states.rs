@@ -4,7 +4,7 @@ use super::identity;
 use super::resolve::{ResolvedDevice, ScsiDisk, resolve};
 use super::scsi_paths::ScsiPath;
 use super::sysfs::{self, Roots};
-use crate::disk::internal::has_name;
+use crate::disk::has_name;
 use crate::disk::probe::{Listed, PathState};
 use std::path::Path;
 use std::time::Duration;

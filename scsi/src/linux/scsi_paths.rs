@@ -12,8 +12,8 @@ use super::open::{command_nodes, ensure_same_disk, open_first_available};
 use super::resolve::{ResolvedDevice, ScsiDisk, disk_at, disk_of_block, resolve};
 use super::sg_io::SgIo;
 use super::sysfs::{self, Roots};
-use crate::compat::texts::UNOPENED_PATH;
 use crate::device::{Completion, Data, Device, DeviceError, ResetError};
+use crate::disk::Remarks;
 use crate::disk::attempt::{Attempt, Progress, gather, timeout_error};
 use crate::disk::paths::{path_from_device, path_from_lazy_device};
 use crate::disk::same_unit::{SameUnit, read_names};
@@ -225,7 +225,7 @@ impl Device for MapPathDevice {
 pub(super) fn open_all(
     paths: Vec<ScsiPath>,
     options: &Options<'_>,
-    remarks: &mut Vec<String>,
+    remarks: &mut Remarks,
 ) -> Result<Vec<Path>, OpenError> {
     let (wait, began) = (Wait::of(options.purpose), Instant::now());
     let attempts = paths.iter().map(|path| {
@@ -258,9 +258,9 @@ pub(super) fn open_all(
             !matches!(error, OpenError::NotPermitted { .. }) && path.route.wwid.is_some();
         if wait == Wait::OnePath && may_open {
             kept.push(path);
-            remarks.push(format!("a path will be retried later: {error}"));
+            remarks.retry_path(&error);
         } else {
-            remarks.push(format!("{UNOPENED_PATH}: {error}"));
+            remarks.omit_path(&error);
         }
     }
     kept.into_iter()

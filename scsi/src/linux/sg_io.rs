@@ -28,7 +28,7 @@ use super::errno;
 use super::sg_queue::{self, Queue};
 use super::sysfs::{self, Roots};
 use crate::device::{Completion, Data, Device, DeviceError, ResetError};
-use crate::internal::harmless::{changes_no_block, keeps_registration};
+use crate::procedures::harmless::{changes_no_block, keeps_registration};
 use crate::reservation::{ResetScope, Unsent};
 use crate::wire::cdb::{Cdb, opcode};
 use crate::wire::sense::{Sense, key};

@@ -727,6 +727,7 @@ fn userspace_iscsi_disk(identity: Identity) -> Disk {
         usages: Vec::new(),
         attached: Vec::new(),
         remarks: Vec::new(),
+        unopened_paths: Vec::new(),
     }
 }
 

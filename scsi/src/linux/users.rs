@@ -19,9 +19,8 @@
 use super::partitions;
 use super::resolve::{self, ResolvedDevice, ScsiDisk};
 use super::sysfs::{self, Roots};
-use crate::compat::texts::LVM_HOLDER;
 use crate::disk::{Disk, Identity, Usage, UsageKind};
-use crate::internal::mounts::{Mount, Table, unescape};
+use crate::host::mounts::{Mount, Table, unescape};
 use crate::wire::vpd::DeviceIdentification;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -146,10 +145,7 @@ pub(super) fn block_usages(name: &str, disk: Option<&str>, roots: &Roots) -> Vec
         for holder in other_holders(disk, roots) {
             found.insert(Usage {
                 node: roots.node(disk),
-                kind: UsageKind::HeldBy {
-                    what: describe_holder(&holder, roots),
-                    holder: roots.node(&holder),
-                },
+                kind: held_by(&holder, roots),
             });
         }
     }
@@ -306,10 +302,7 @@ fn collect_usages(
         if !is_map_over(&holder, disks, roots) {
             found.insert(Usage {
                 node: roots.node(name),
-                kind: UsageKind::HeldBy {
-                    holder: roots.node(&holder),
-                    what: describe_holder(&holder, roots),
-                },
+                kind: held_by(&holder, roots),
             });
         }
         collect_usages(&holder, disks, tables, roots, seen, found, depth + 1);
@@ -327,21 +320,30 @@ fn is_map_over(holder: &str, disks: &BTreeSet<String>, roots: &Roots) -> bool {
     is_multipath && dir.join("dm").is_dir() && slaves.iter().all(is_own_or_gone)
 }
 
-fn describe_holder(holder: &str, roots: &Roots) -> String {
+fn held_by(holder: &str, roots: &Roots) -> UsageKind {
+    let kind = |what, is_lvm| UsageKind::HeldBy {
+        holder: roots.node(holder),
+        what,
+        is_lvm,
+    };
     let dir = roots.block(holder);
     if let Some(level) = sysfs::read_text(&dir.join("md/level")) {
-        return format!("md {level}");
+        return kind(format!("md {level}"), false);
     }
     let name = sysfs::read_text(&dir.join("dm/name")).unwrap_or_default();
     let uuid = sysfs::read_text(&dir.join("dm/uuid")).unwrap_or_default();
-    let kind = match uuid.split('-').next().unwrap_or_default() {
-        "LVM" => LVM_HOLDER,
+    let prefix = uuid.split('-').next().unwrap_or_default();
+    let noun = match prefix {
+        "LVM" => "lvm",
         "CRYPT" => "encrypted",
         "mpath" => "multipath",
         _ if dir.join("dm").is_dir() => "device mapper",
         _ => "block device",
     };
-    format!("{kind} {name}").trim_end().to_owned()
+    kind(
+        format!("{noun} {name}").trim_end().to_owned(),
+        prefix == "LVM",
+    )
 }
 
 /// The mount and swap tables.

@@ -49,7 +49,7 @@ impl Config {
     /// followed by 60 bits of a hash of the serial number.
     #[must_use]
     pub fn naa(&self) -> u64 {
-        let hash = crate::internal::hash::fnv1a64(self.serial.as_bytes());
+        let hash = crate::hash::fnv1a64(self.serial.as_bytes());
         3 << 60 | hash >> 4
     }
 }

@@ -11,11 +11,10 @@ pub use error::DiskError;
 
 use crate::Access;
 use crate::disk::{self, Disk, Identity, Purpose};
-use crate::internal::fence::is_lio;
-use crate::internal::registration::{ExistingKey, Host, read_and_prefer};
 #[cfg(feature = "initiator")]
-use crate::internal::session_lock::SessionLock;
-use crate::internal::unopened_paths;
+use crate::host::session_lock::SessionLock;
+use crate::procedures::fence::is_lio;
+use crate::procedures::registration::{ExistingKey, Host, read_and_prefer};
 use crate::reservation::{Key, PersistentState, ReservationType};
 use std::time::Duration;
 
@@ -37,7 +36,7 @@ impl SharedDisk {
     /// [`DiskError::Open`].
     pub fn open(name: &str, access: &Access) -> Result<Self, DiskError> {
         Ok(Self {
-            disk: disk::internal::open_promptly(name, &access.options(Purpose::Look))?,
+            disk: disk::open_promptly(name, &access.options(Purpose::Look))?,
             access: access.clone(),
             accepts_no_aptpl: false,
         })
@@ -100,11 +99,11 @@ impl SharedDisk {
         let lock = SessionLock::take(&self.access.lock_dir_or_default(), &[name], timeout)?;
         let disk = disk::open(name, &self.access.options(Purpose::Change))?;
         let known = &self.disk.identity;
-        if known.wwid.is_some() && !disk::internal::is_same_unit(known, &disk.identity) {
+        if known.wwid.is_some() && !disk::is_same_unit(known, &disk.identity) {
             return Err(DiskError::Replaced);
         }
         Ok(Registrant {
-            skipped_paths: unopened_paths(&disk).cloned().collect(),
+            skipped_paths: disk.unopened_paths.clone(),
             disk,
             key,
             timeout,

@@ -1,8 +1,8 @@
 //! Disks with several portals, of which some are silent or refuse I/O.
 
 use super::*;
-use scsi::disk::internal::{Attentions, PathProbe, PathState, open_promptly, preview_arbiter};
 use scsi::disk::{self, Disk, Purpose};
+use scsi::disk::{Attentions, PathProbe, PathState, open_promptly, preview_arbiter};
 use std::time::Instant;
 use test_support::cable::Cable;
 

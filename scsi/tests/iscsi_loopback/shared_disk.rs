@@ -2,8 +2,8 @@
 
 use super::{TARGET_NAME, TIMEOUT, Target};
 use scsi::disk::Purpose;
-use scsi::internal::read_capabilities;
-use scsi::internal::session_lock::{LockError, SessionLock};
+use scsi::host::session_lock::{LockError, SessionLock};
+use scsi::procedures::read_capabilities;
 use scsi::reservation::{Key, ReservationType, Support};
 use scsi::{Access, DiskError, FenceOutcome, SharedDisk};
 use std::path::PathBuf;
@@ -88,8 +88,6 @@ fn a_registrant_locks_the_session_of_its_host() {
             .unwrap()
             .is_some()
     );
-    let of_release = std::fs::File::open(hosts.dir.join("a/iscsi-verbs")).unwrap();
-    assert!(of_release.try_lock().is_err());
     assert_eq!(keys(&mut hosts.open("a")), [A, A]);
 }
 

@@ -409,7 +409,9 @@ class Findings(Admin):
 
     def until_reported(self, text: str) -> None:
         node, _standby = self.well()
-        self.lab.until(f"the event {text}", lambda: f"has {text}" in self.lab.qctl(node, "events", "db"))
+        self.lab.until(
+            f"the event {text}", lambda: f"has {text}" in self.lab.qctl(node, "events", "db")
+        )
         self.lab.until(f"the history {text}", lambda: text in self.lab.qctl(node, "history", "db"))
 
     def unlogged(self, _: Status) -> str:
@@ -432,7 +434,7 @@ class Findings(Admin):
         self.until_reported("lost the rows of unlogged tables")
         self.group("set", "discard_unlogged=")
         self.lab.ask("DROP TABLE unlogged")
-        return "unlogged rows survived a restart and a stop, and a move lost them only when that was allowed"
+        return "unlogged rows survived a restart and a stop; a move lost them only with consent"
 
     def own_slots(self, _: Status) -> str:
         self.lab.ask("SELECT pg_create_logical_replication_slot('feed', 'test_decoding')")

@@ -6,7 +6,7 @@ use ::tests::protocol::{Ended, at_path};
 use anyhow::{Context as _, Result, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use quorum::keeper::die_with_parent;
+use quorum_arbiter::keeper::die_with_parent;
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::process::ExitStatusExt as _;

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result};
 use qlog::Storage;
 use qlog::storage::FileStorage;
-use quorum::lun::Lun;
+use quorum_arbiter::lun::Lun;
 use scsi::disk::Options;
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,7 +3,8 @@
 use super::{Figure, group_name, median_ms};
 use quorum_core::database::{Database, Effect, Value};
 use quorum_core::ids::{Epoch, Position};
-use quorum_core::placement::{self, Clock, Order, Seen, WhatIf};
+use quorum_core::placement::{Clock, Facts, Order, WhatIf};
+use quorum_core::placement::{Guards, Votes};
 use quorum_core::views::NODES_MAX;
 use std::io;
 
@@ -21,12 +22,12 @@ pub(crate) fn measure(groups: usize) -> io::Result<Vec<Figure>> {
     let (database, mut seen) = healthy_cluster(groups)?;
     let (clock, lost) = (Clock::default(), node_name(0));
     let status = median_ms(RUNS, |_| {
-        let states = Vec::from_iter(placement::states_and_obstacles(&database, &seen, clock));
-        Ok((states, placement::failovers(&database, &seen, clock)))
+        let states = Vec::from_iter(seen.states_and_obstacles(&database, clock));
+        Ok((states, seen.failovers(&database, clock)))
     })?;
     let failure = WhatIf::NodeFails(lost.clone());
     let forecast = median_ms(RUNS, |_| {
-        Ok(placement::forecast(&database, &seen, clock, &failure))
+        Ok(seen.forecast(&Votes::default(), &database, clock, &failure))
     })?;
 
     let node = seen.nodes.entry(lost).or_default();
@@ -38,7 +39,7 @@ pub(crate) fn measure(groups: usize) -> io::Result<Vec<Figure>> {
     let mut placed = 0;
     // This is a round over all groups. An owner examines only those of the lost node.
     let placement = median_ms(RUNS, |_| {
-        let orders = placement::plan(&database, &seen, next, clock);
+        let orders = seen.plan(Guards::ALL_ON, &database, next, clock);
         placed = orders.iter().filter_map(Order::assigned_node).count();
         let effects = Vec::from_iter(orders.into_iter().flat_map(|order| order.effects));
         Ok(database.with(&effects).views().clone())
@@ -56,10 +57,10 @@ pub(crate) fn measure(groups: usize) -> io::Result<Vec<Figure>> {
     ])
 }
 
-fn healthy_cluster(groups: usize) -> io::Result<(Database, Seen)> {
-    let mut seen = Seen {
+fn healthy_cluster(groups: usize) -> io::Result<(Database, Facts)> {
+    let mut seen = Facts {
         owner: node_name(1),
-        ..Seen::default()
+        ..Facts::default()
     };
     let mut values: Vec<(String, Value)> = vec![("cluster/level".into(), 3.into())];
     for (name, number) in (0..NODES_MAX).map(node_name).zip(1_i64..) {

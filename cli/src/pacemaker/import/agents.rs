@@ -5,9 +5,8 @@ use super::draft::{Indexes, Parameters};
 use super::primitive::{Inherited, Translation};
 use qctl_toolkit::common::text_file;
 use quorum_core::kinds::{MIRROR, POSTGRESQL};
-use quorum_resources::kinds::internal::existing_parameters;
 use quorum_resources::kinds::vm::{self, Definition};
-use quorum_resources::kinds::{self, Trouble, address, handed_on, ocf, unit};
+use quorum_resources::kinds::{self, Trouble, address, existing_parameters, handed_on, ocf, unit};
 use std::path::Path;
 
 /// The agents and services of the distributed lock manager, and those that need it.

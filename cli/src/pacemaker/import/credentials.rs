@@ -2,7 +2,7 @@
 //! [`is_secret`] recognises its name.
 
 use super::cib::parse_flag;
-use quorum::service::configuration::is_secret;
+use quorum_service::requests::configuration::is_secret;
 
 /// Further words that mark a name as that of a credential.
 const NAME_WORDS: [&str; 8] = [

@@ -1,13 +1,13 @@
 //! The intermediate state of an import.
 
 use super::ping::Ping;
-use quorum::service::admin::possible_name;
-use quorum::service::configuration::Configuration;
+use quorum_api::admin::possible_name;
 use quorum_core::database::Value;
 use quorum_core::kinds::TypeFacts;
 use quorum_core::views::check_name;
 use quorum_resources::kinds::description::Description;
 use quorum_resources::kinds::standby::is_replicated;
+use quorum_service::requests::configuration::Configuration;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};

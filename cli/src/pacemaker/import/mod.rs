@@ -51,7 +51,7 @@ use cib::Cib;
 use draft::{Draft, DrbdDevice};
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::{Context, Run, text_file};
-use quorum::service::configuration::OfflineCluster;
+use quorum_service::requests::configuration::OfflineCluster;
 use std::path::PathBuf;
 
 /// Maximum input size. Most of a large CIB is its status section.

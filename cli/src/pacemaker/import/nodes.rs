@@ -5,8 +5,8 @@ use super::cib::{Cib, Element, id, parse_flag, parse_score};
 use super::cluster::RULE_OMISSION_REASON;
 use super::credentials::may_hold_credential;
 use super::draft::{Draft, Node};
-use quorum::service::configuration::is_secret;
 use quorum_core::views::{NODES_MAX, check_name};
+use quorum_service::requests::configuration::is_secret;
 
 pub(super) fn translate<'a>(cib: &Cib<'a>, draft: &mut Draft, element: Element<'a>) {
     let uname = element.attribute("uname").unwrap_or_else(|| id(element));

@@ -7,8 +7,8 @@ use super::cib::{Cib, Element, Pairs, id, parse_flag, parse_seconds};
 use super::cluster::{RULE_OMISSION_REASON, properties};
 use super::credentials::contains_credential;
 use super::draft::Draft;
-use quorum::service::configuration::is_secret;
 use quorum_core::power::Method;
+use quorum_service::requests::configuration::is_secret;
 use std::collections::BTreeMap;
 
 /// The word between two devices of one method.

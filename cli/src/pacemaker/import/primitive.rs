@@ -9,10 +9,10 @@ use super::cluster::RULE_OMISSION_REASON;
 use super::credentials;
 use super::draft::{Draft, Member, Start};
 use super::pairs::Role;
-use quorum::service::configuration::is_secret;
 use quorum_core::database::Value;
 use quorum_core::views::RESOURCES_MAX;
 use quorum_resources::kinds::{self, handed_on};
+use quorum_service::requests::configuration::is_secret;
 use std::collections::BTreeMap;
 
 /// One day in seconds, the upper limit of every resource time setting.

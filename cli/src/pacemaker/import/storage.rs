@@ -6,8 +6,8 @@
 //! group.
 
 use super::draft::{Draft, Instances, Member, Parameters, reachable};
+use quorum_core::data_disks::activates_volumes;
 use quorum_core::fencing::FencingMethod;
-use quorum_core::resource::internal::activates_volumes;
 use quorum_resources::kinds::vm::{self, Definition};
 use quorum_resources::kinds::{self, filesystem};
 use std::path::Path;

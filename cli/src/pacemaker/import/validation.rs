@@ -2,11 +2,11 @@
 //! refuses is listed and left out, so that the rest of the file can be applied.
 
 use super::draft::{Draft, Instances, Link, Start};
-use quorum::service::configuration::OfflineCluster;
 use quorum_core::database::Value;
 use quorum_core::fencing::FencingMethod;
 use quorum_core::guest::with_fencing_method;
 use quorum_resources::kinds::vm;
+use quorum_service::requests::configuration::OfflineCluster;
 use std::collections::BTreeMap;
 
 /// Values by their key below an object.

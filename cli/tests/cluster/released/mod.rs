@@ -1,36 +1,124 @@
 //! A node starts from the files that a release has stored.
 //!
-//! Each archive has the files of a one-node cluster that lost its power while the group `web` ran,
-//! including its hosted quorum disk. The key and the secret were made for this test. The release
-//! wrote these files, so they must never be regenerated.
+//! Each archive has the files of a cluster that lost its power while the group `web` ran, including
+//! its quorum disks. The keys and the secret were made for this test. The release wrote these
+//! files, so they must never be regenerated.
 
 use crate::namespace::{run_in_namespace, shell};
-use crate::world::{World, until};
-use quorum::service::store;
+use crate::world::{Target, World, until};
+use quorum_core::data_disks::{Holdings, Record, Traits};
 use quorum_core::database::Database;
-use quorum_core::history::Ledger;
-use quorum_core::history::internal::explained_cause;
+use quorum_core::history::{Ledger, explained_cause};
 use quorum_core::level::Level;
-use quorum_core::resource::internal::{Holdings, Record, Traits, was_mounted};
 use quorum_core::views::Views;
 use quorum_net::invited_key::InvitedKey;
+use quorum_service::base::store;
 use serde_json::json;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::Path;
 use std::process::Command;
 
-/// Unpacks an archive as the host `a`, and returns its replica too. The node's address is fixed, so
-/// this needs a network namespace.
-fn unpack(archive: &[u8]) -> (World, Database) {
+/// Unpacks an archive in this directory of a new world. The nodes' addresses are fixed, so this
+/// needs a network namespace.
+fn unpack_in(directory: &str, archive: &[u8]) -> World {
     shell("ip link set lo up");
     let world = World::new();
     std::fs::write(world.file("archive"), archive).unwrap();
-    std::fs::create_dir_all(world.file("a")).unwrap();
+    std::fs::create_dir_all(world.file(directory)).unwrap();
     let mut tar = Command::new("tar");
     tar.arg("-xzf").arg(world.file("archive"));
-    assert!(tar.current_dir(world.file("a")).status().unwrap().success());
+    assert!(
+        tar.current_dir(world.file(directory))
+            .status()
+            .unwrap()
+            .success()
+    );
+    world
+}
+
+/// Unpacks an archive of one node as the host `a`, and returns its replica too.
+fn unpack(archive: &[u8]) -> (World, Database) {
+    let world = unpack_in("a", archive);
     let replica = std::fs::read(world.file("a/state/database")).unwrap();
     // The service would replace an unreadable replica from the log.
     let stored = store::read(&replica, None).unwrap();
     (world, stored.database().clone())
+}
+
+/// Makes an unpacked hosted disk pass for the original, as it would in an upgrade. Its stamp names
+/// the machine and the inode, and a copy would be emptied.
+fn restamp(disk: &Path) {
+    let mut options = std::fs::File::options();
+    let file = options.read(true).write(true).open(disk).unwrap();
+    let mut record = [0; 512];
+    file.read_exact_at(&mut record, 0).unwrap();
+    let length = u32::from_be_bytes(*record.first_chunk().unwrap()) as usize;
+    let stored: serde_json::Value = serde_json::from_slice(&record[8..][..length]).unwrap();
+    let machine = std::fs::read_to_string("/etc/machine-id").unwrap_or_default();
+    let inode = file.metadata().unwrap().ino();
+    let stamp = json!({"wwid": stored["wwid"], "machine": machine.trim(), "inode": inode});
+    let stamp = stamp.to_string().into_bytes();
+    let length = u32::try_from(stamp.len()).unwrap().to_be_bytes();
+    let sum = crc32fast::hash(&stamp).to_be_bytes();
+    file.write_all_at(&[&length[..], &sum, &stamp].concat(), 0)
+        .unwrap();
+}
+
+/// Waits until `host` sees a migrated cluster that runs the group and has kept its settings.
+fn wait_for_migration(world: &World, host: &str) {
+    until("the group to run", || {
+        let status = world.run(host, &["status"]).document;
+        (status["groups"][0]["state"] == "online").then_some(())
+    });
+    assert_eq!(world.text(host, "config get cluster/level").trim(), "6");
+    assert!(world.text(host, "config get apps/colour").contains("green"));
+}
+
+#[test]
+fn files_of_level_1_with_a_shared_disk_open() {
+    run_in_namespace("released::files_of_level_1_with_a_shared_disk_open", || {
+        let world = unpack_in("image", include_bytes!("0.1.6-level-1-shared-disk.tar.gz"));
+        std::fs::rename(world.file("image/a"), world.file("a")).unwrap();
+        let disk = world.file("image/disk");
+        let _target = Target::serve_with(&disk, "127.0.0.1:3260", &["--serial=released"]);
+        let _service = world.serve("a");
+        wait_for_migration(&world, "a");
+    });
+}
+
+#[test]
+fn files_of_level_1_with_a_witness_open_while_a_node_is_absent() {
+    let name = "released::files_of_level_1_with_a_witness_open_while_a_node_is_absent";
+    run_in_namespace(name, || {
+        let world = unpack_in(".", include_bytes!("0.1.6-level-1-witness.tar.gz"));
+        for directory in ["a/state", "b/state", "c/state/witness"] {
+            restamp(&world.file(directory).join("quorum-disk"));
+        }
+        let _witness = world.watch("c", &["witness", "serve"]);
+        let _first = world.serve("a");
+        wait_for_migration(&world, "a");
+        let _second = world.serve("b");
+        wait_for_migration(&world, "b");
+        world.run_line("b", "group move web b").done();
+    });
+}
+
+/// This replica names a directory and a guest of another machine, so no service starts from it.
+#[test]
+fn groups_of_level_1_keep_their_rules() {
+    let stored = store::read(include_bytes!("0.1.6-level-1-groups.replica"), None).unwrap();
+    let views = Views::of(stored.database());
+    assert!(views.needs_migration());
+    assert!(
+        views.groups["db"]
+            .copies
+            .as_ref()
+            .unwrap()
+            .keeps_earlier_defaults
+    );
+    let guest = views.groups["vm"].resources["vm"].effective_parameters();
+    assert_eq!(guest["name"], "old");
+    assert!(!guest.contains_key(quorum_core::guest::STRICT));
 }
 
 /// Starts the node of an archive, and calls `check` before and after `cluster upgrade`. Returns the
@@ -44,10 +132,11 @@ fn start_and_upgrade(archive: &[u8], level: u32, check: impl Fn(&World)) -> Data
         (status.code == 0 && runs).then_some(())
     });
     let plan = world.run_line("a", "cluster upgrade --dry-run").done();
-    assert_eq!(plan["versions"]["level"], level);
+    assert_eq!(stored.views().cluster.level, level);
+    assert_eq!(plan["versions"]["level"], Level::OLDEST.number());
     check(&world);
     let upgrade = world.run_line("a", "cluster upgrade --yes").done();
-    assert_eq!(upgrade["changed"], Level::new(level) < Level::NEWEST);
+    assert_eq!(upgrade["changed"], true);
     check(&world);
     stored
 }
@@ -158,5 +247,5 @@ fn records_of_a_mount_and_of_a_disks_traits_open() {
     let record = Record::of(&views, "naa.38ce7ce864fe44d3").unwrap();
     assert_eq!(record.traits, Some(Traits::default()));
     let group = record.user(&views).unwrap();
-    assert!(was_mounted(&views, group, &group.resources["disk"]));
+    assert!(group.resources["disk"].was_mounted);
 }

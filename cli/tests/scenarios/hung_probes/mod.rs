@@ -8,7 +8,7 @@ use crate::namespace::shell;
 use crate::world::{World, use_default_profile};
 use hangs::{FrozenThread, HungMount};
 use nix::sched::{CloneFlags, unshare};
-use quorum_core::internal::{Expiry, Probe};
+use quorum_core::conditions::{Expiry, Probe};
 use scenes::Hang;
 use serde_json::Value;
 use std::sync::{Mutex, PoisonError};

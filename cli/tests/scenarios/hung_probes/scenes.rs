@@ -4,8 +4,8 @@ use crate::fixtures::configuring::apply;
 use crate::fixtures::{replicating, volumes};
 use crate::namespace::shell;
 use crate::world::World;
-use quorum::kinds::vm::Definition;
-use quorum_core::internal::Probe;
+use quorum_core::conditions::Probe;
+use quorum_resources::kinds::vm::Definition;
 use std::fs;
 use std::path::Path;
 

@@ -3,7 +3,7 @@
 
 use crate::common::words::quoted;
 use crate::log::unit::is_unit_name;
-use quorum_arbiter::internal::classify::{Content, SEARCHED_MIB};
+use quorum_arbiter::disk::classify::{Content, SEARCHED_MIB};
 use std::path::Path;
 
 /// Returns the next step after `disk` was refused for `content`.
@@ -42,7 +42,7 @@ pub(super) fn advice(disk: &str, content: Content) -> String {
 mod tests {
     use super::advice;
     use qlog::storage::FileStorage;
-    use quorum_arbiter::internal::classify::{Content, Contents};
+    use quorum_arbiter::disk::classify::{Content, Contents};
     use std::os::unix::fs::FileExt as _;
 
     #[test]

@@ -2,11 +2,11 @@
 
 use super::Args;
 use crate::common::exit::{Exit, Failure};
-use quorum_arbiter::internal::classify::find_log;
-use quorum_arbiter::internal::setup::OPEN_TIMEOUT;
+use quorum_arbiter::disk::classify::find_log;
+use quorum_arbiter::setup::OPEN_TIMEOUT;
 use quorum_protocol::arbitration::{Config, KeyParts, Mode};
 use scsi::disk::Disk;
-use scsi::internal::read_state;
+use scsi::procedures::read_state;
 use scsi::reservation::{Key, Verb};
 
 /// Sets the eviction wait for the foreign keys that are on the disk now. Without such keys nothing

@@ -7,8 +7,8 @@
 use super::record::{Record, What};
 use crate::metrics::{Histogram, Page, as_f64};
 use quorum_arbiter::arbiter::{Ownership, now};
-use quorum_arbiter::internal::presence::{CHALLENGER_EXPIRY, Presence};
-use quorum_protocol::arbitration::internal::is_canary;
+use quorum_arbiter::host::presence::{CHALLENGER_EXPIRY, Presence};
+use quorum_protocol::arbitration::is_canary;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -5,9 +5,9 @@
 use super::quorum_log::OwnedLog;
 use qlog::{Lsn, Storage};
 use quorum_arbiter::arbiter::Ownership;
-use quorum_arbiter::internal::read_back::{Outcome, ReadBack};
-use quorum_arbiter::internal::threads;
 use quorum_arbiter::lun::Lun;
+use quorum_arbiter::process::threads;
+use quorum_arbiter::read_back::{Outcome, ReadBack};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -1,13 +1,14 @@
 //! The number of a node that was given none. It is derived from the machine's ID, so that it is
 //! stable across restarts. If another host turns out to have the same, a random one is stored.
 
-use quorum_arbiter::arbiter::internal::host_file_name;
+use quorum_arbiter::arbiter::host_file_name;
+use quorum_arbiter::host::files;
+use quorum_arbiter::host::files::DEFAULT_MODE;
 use quorum_arbiter::host::random::random_u32;
-use quorum_arbiter::internal::files::{self, DEFAULT_MODE};
-use quorum_arbiter::internal::setup::{state_dir_of, unique_name};
+use quorum_arbiter::setup::{state_dir_of, unique_name};
 use quorum_protocol::arbitration::NodeNumber;
 use scsi::disk::{AccessMethod, Disk};
-use scsi::internal::hash::fnv1a64;
+use scsi::hash::fnv1a64;
 use std::num::NonZeroU8;
 use std::path::{Path, PathBuf};
 use std::{fs, io};

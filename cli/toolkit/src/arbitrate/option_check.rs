@@ -9,7 +9,7 @@ use super::{Args, log_placement, outcome};
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use crate::disk::session::Session;
-use quorum_arbiter::internal::setup::OPEN_TIMEOUT;
+use quorum_arbiter::setup::OPEN_TIMEOUT;
 use quorum_protocol::arbitration::Refused;
 use scsi::reservation::Verb;
 

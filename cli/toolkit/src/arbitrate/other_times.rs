@@ -7,7 +7,7 @@ use crate::common::words::quoted;
 use qlog::Cluster;
 use quorum_arbiter::log::{ExpectedCluster, LogError};
 use quorum_protocol::arbitration::{Config, Mode};
-use quorum_protocol::times::internal::{Choice, describe_label, from_label};
+use quorum_protocol::times::{Choice, describe_label, from_label};
 use std::path::Path;
 
 /// Returns the option that selects these times.

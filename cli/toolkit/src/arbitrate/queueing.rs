@@ -3,8 +3,8 @@
 
 use super::site::Site;
 use super::tools;
-use quorum_arbiter::arbiter::internal::host_file_name;
-use quorum_arbiter::internal::setup::DeviceStack;
+use quorum_arbiter::arbiter::host_file_name;
+use quorum_arbiter::setup::DeviceStack;
 use quorum_host::multipath::UnqueuedMaps;
 use std::time::Duration;
 

@@ -13,17 +13,17 @@ use crate::common::exit::{Exit, Failure};
 pub(crate) use crate::common::named::ProfileArg;
 use crate::common::output::print_warning;
 use quorum_arbiter::arbiter::{Settings, WatchdogOptions};
-use quorum_arbiter::internal::advice::unmount_caution;
-use quorum_arbiter::internal::epoch_file::EpochFile;
-use quorum_arbiter::internal::exclusion::{PendingProof, WITNESS_ADVICE};
-use quorum_arbiter::internal::setup::{
-    self, ExpectedDisk, Guards, KnownDisks, LocalUse, OPEN_TIMEOUT, ReadyDisk, SessionLocks,
-    SetupError, SharedContent,
+use quorum_arbiter::disk::exclusion::{PendingProof, WITNESS_ADVICE};
+use quorum_arbiter::host::epoch_file::EpochFile;
+use quorum_arbiter::setup;
+use quorum_arbiter::setup::{
+    ExpectedDisk, Guards, KnownDisks, LocalUse, OPEN_TIMEOUT, ReadyDisk, SessionLocks, SetupError,
+    SharedContent,
 };
+use quorum_arbiter::text::advice::unmount_caution;
 use quorum_protocol::arbitration::{Config, Mode, NodeNumber, Policy};
 use quorum_protocol::times::{Demand, Times};
-use scsi::disk::internal::{ArbiterPreview, preview_arbiter};
-use scsi::disk::{Disk, Options, Purpose};
+use scsi::disk::{ArbiterPreview, Disk, Options, Purpose, preview_arbiter};
 use scsi::reservation::{Answer, Verb};
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
@@ -290,9 +290,8 @@ fn open(args: &Args, context: &Context, purpose: Purpose) -> Result<Disk, Failur
         ..Options::default()
     };
     let patience = args.freeze_for.unwrap_or_default();
-    let open = |name: &str, options: &Options<'_>| {
-        scsi::disk::internal::open_patiently(name, options, patience)
-    };
+    let open =
+        |name: &str, options: &Options<'_>| scsi::disk::open_patiently(name, options, patience);
     let mut disk = crate::disk::opening::open_by(&args.disk, &context.global, &options, open)?;
     if let Some(mount) = &args.mount {
         protection::admit_plain_volumes(&mut disk, mount.source());
@@ -524,6 +523,7 @@ mod tests {
             file_system: "ext4".to_owned(),
         };
         let held = UsageKind::HeldBy {
+            is_lvm: true,
             holder: "/dev/dm-3".to_owned(),
             what: "lvm vg-lv".to_owned(),
         };

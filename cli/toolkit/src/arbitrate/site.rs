@@ -1,8 +1,9 @@
 //! Where an arbitration keeps the records from which its next start cleans up.
 
-use quorum_arbiter::arbiter::internal::host_file_name;
+use quorum_arbiter::arbiter::host_file_name;
 use quorum_host::stack::Block;
-use scsi::internal::lock_file::{self, Sharing};
+use scsi::host::lock_file;
+use scsi::host::lock_file::Sharing;
 use scsi::linux::{Roots, block_nodes};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;

@@ -8,7 +8,7 @@ use crate::disk::check::keys;
 use crate::disk::session::Session;
 use crate::disk::temporary_key::is_temporary;
 use quorum_protocol::arbitration::{ClusterTag, KeyParts};
-use quorum_protocol::times::internal::Profile;
+use quorum_protocol::times::Profile;
 use scsi::reservation::{Key, ResetScope, Verb};
 
 /// After a lost connection, the other host can change the keys between a read and their removal.

@@ -4,9 +4,9 @@ use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use crate::disk::round_trip;
 use crate::disk::session::Session;
-use quorum_arbiter::internal::disk_fit::{Fit, better_profile, describe};
+use quorum_arbiter::disk::disk_fit::{Fit, better_profile, describe};
 use quorum_protocol::arbitration::Mode;
-use quorum_protocol::times::internal::Profile;
+use quorum_protocol::times::Profile;
 
 /// Fails if the disk is too slow, and warns if it is slower than the profile expects. A dry run
 /// only warns. Sends only reads.

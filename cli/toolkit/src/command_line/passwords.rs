@@ -3,7 +3,7 @@
 
 use clap::error::ErrorKind;
 use clap::{Arg, Command};
-use scsi::internal::passwords::{REFUSAL, is_in_url};
+use scsi::passwords::{REFUSAL, is_in_url};
 use std::ffi::OsString;
 
 /// Checks all arguments except those of a command that `qctl` is to run.

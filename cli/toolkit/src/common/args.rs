@@ -9,7 +9,7 @@
 
 use super::exit::{Exit, Failure};
 use super::words::quoted;
-pub use quorum_arbiter::internal::units::{parse_duration, parse_size};
+pub use quorum_arbiter::text::units::{parse_duration, parse_size};
 use quorum_protocol::arbitration::{KeyParts, Mode};
 use scsi::reservation::{Key, ParseKeyError, PersistentState, Registration, ReservationType};
 use scsi::wire::transport_id::TransportId;

@@ -12,7 +12,7 @@ use scsi::wire::status::Status;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-pub use quorum_arbiter::internal::exit::Exit;
+pub use quorum_arbiter::text::exit::Exit;
 
 /// Whether anything was changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]

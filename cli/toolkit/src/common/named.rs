@@ -5,7 +5,7 @@ use clap::builder::{PossibleValue, StringValueParser, TypedValueParser, ValuePar
 use clap::error::Error;
 use clap::{Arg, Command};
 use quorum_protocol::arbitration::Mode;
-use quorum_protocol::times::internal::Profile;
+use quorum_protocol::times::Profile;
 use scsi::iscsi::target::Quirk;
 use scsi::logical_unit::Behaviour;
 use scsi::reservation::ReservationType;

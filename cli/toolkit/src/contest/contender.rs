@@ -5,14 +5,17 @@ use crate::arbitrate::record::Record;
 use crate::common::exit::{Exit, Failure, FailureDocument};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use quorum_arbiter::internal::process_name::own_program;
 use quorum_arbiter::keeper::die_with_parent;
+use quorum_arbiter::process::process_name::own_program;
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 use std::process::{Child, Stdio};
 use std::sync::mpsc::SyncSender;
 use std::thread::JoinHandle;
+
+/// What `--trace` prints for TEST UNIT READY.
+const TRACE_OF_TEST_UNIT_READY: &str = ": cdb 00 ";
 
 /// Maximum length of a contender's output line, in bytes.
 const LINE_MAX: u64 = 1 << 20;
@@ -211,7 +214,7 @@ fn keep_diagnostics(text: &mut String, line: &str) {
 fn forward_commands(node: u8, stderr: impl Read, inbox: &SyncSender<ContestMessage>) {
     each_line(stderr, |line| {
         // A command's payload follows it on indented lines.
-        let sent = match crate::compat::traces_test_unit_ready(line) {
+        let sent = match line.contains(TRACE_OF_TEST_UNIT_READY) {
             true => SentCommandKind::TestUnitReady,
             false => SentCommandKind::Other,
         };

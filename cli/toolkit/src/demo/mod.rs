@@ -64,7 +64,7 @@ enum What<C: clap::Args> {
 fn parse_profile(name: &str) -> Result<Profile, String> {
     match Profile::from_name(name) {
         Some(profile @ (Profile::Default | Profile::Fast)) => Ok(profile),
-        Some(Profile::Classic) | None => {
+        Some(Profile::Classic | Profile::Medium) | None => {
             Err("the demo supports only the default and fast profiles".to_owned())
         }
     }

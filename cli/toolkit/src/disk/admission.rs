@@ -4,12 +4,12 @@
 use crate::common::exit::{Exit, Failure};
 use crate::common::output;
 use crate::common::words::quoted;
-pub use quorum_arbiter::internal::admission::Depth;
-use quorum_arbiter::internal::admission::{Accepted, Refusal, TIMEOUT, admit};
+pub use quorum_arbiter::disk::admission::Depth;
+use quorum_arbiter::disk::admission::{Accepted, Refusal, TIMEOUT, admit};
 use quorum_arbiter::lun::Lun;
 use quorum_protocol::arbitration::Mode;
 use scsi::disk::Disk;
-use scsi::internal::admission::Defect;
+use scsi::procedures::admission::Defect;
 use scsi::reservation::{Answer, Verb};
 use std::io;
 

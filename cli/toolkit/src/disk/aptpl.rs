@@ -8,7 +8,7 @@ use super::session::Session;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
 use scsi::disk::AccessMethod;
-use scsi::internal::admission::Defect;
+use scsi::procedures::admission::Defect;
 use scsi::reservation::{Capabilities, Support};
 
 /// The options of a command that sends REGISTER.

@@ -2,7 +2,7 @@
 
 use super::session::Session;
 use crate::common::exit::{Exit, Failure};
-use quorum_arbiter::internal::classify::Contents;
+use quorum_arbiter::disk::classify::Contents;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -5,13 +5,12 @@ use super::opening;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
 use crate::common::{Global, output};
-use quorum_arbiter::internal::exclusion::{
+use quorum_arbiter::disk::exclusion::{
     Exclusion, PendingProof, ReadProbe, WITNESS_ADVICE, is_known_to_ignore_reserve,
     open_second_nexus, prove_on_unused_disk, prove_while_reserving,
 };
-use quorum_arbiter::internal::setup::OPEN_TIMEOUT;
-use scsi::disk::internal::open_promptly;
-use scsi::disk::{Disk, Options};
+use quorum_arbiter::setup::OPEN_TIMEOUT;
+use scsi::disk::{Disk, Options, open_promptly};
 use std::time::Duration;
 
 /// Makes an arbiter's RESERVE depend on the proof, or adds a warning to the disk's remarks.

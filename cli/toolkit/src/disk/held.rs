@@ -10,7 +10,8 @@ use crate::common::output::{
     DETAIL_STYLE, HEADING_STYLE, HEALTHY_STYLE, Output, Report, WARNING_STYLE,
 };
 use quorum_arbiter::host::node_files::Places;
-use quorum_arbiter::internal::presence::{self, Presence};
+use quorum_arbiter::host::presence;
+use quorum_arbiter::host::presence::Presence;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};

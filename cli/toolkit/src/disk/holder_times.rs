@@ -7,8 +7,7 @@ use super::times::{self, DEFAULT_CLUSTER_NAME};
 use crate::common::exit::{Exit, Failure};
 use qlog::Root;
 use quorum_protocol::arbitration::{ClusterTag, KeyParts, Mode};
-use quorum_protocol::times::internal::{Choice, Profile, from_label};
-use quorum_protocol::times::{Demand, Times};
+use quorum_protocol::times::{Choice, Demand, Profile, Times, from_label};
 use scsi::reservation::Key;
 use std::time::Duration;
 

@@ -3,10 +3,10 @@
 use super::condition::{self, Condition};
 use super::session::{DiskInfo, PathAttention, Reading};
 use crate::common::words;
-use quorum_arbiter::internal::classify::KeyFormat;
+use quorum_arbiter::disk::classify::KeyFormat;
 use schemars::JsonSchema;
 use scsi::disk::{Usage, UsageKind};
-use scsi::internal::own::Attribution;
+use scsi::procedures::own::Attribution;
 use scsi::reservation::{self, AttentionKind, NexusId, ReservationType};
 use serde::Serialize;
 

@@ -2,8 +2,8 @@
 
 use crate::common::exit::{Exit, Failure};
 use quorum_arbiter::host::confined_runtime_dir;
-use scsi::internal::lock_file::describe_holders;
-use scsi::internal::session_lock::{LockError, SessionLock};
+use scsi::host::lock_file::describe_holders;
+use scsi::host::session_lock::{LockError, SessionLock};
 use std::time::Duration;
 
 /// Acquires the lock if any of these disks requires it.

@@ -13,7 +13,7 @@ use crate::common::exit::{Exit, Failure};
 use crate::common::output::{ERROR_STYLE, HEADING_STYLE, Report, WARNING_STYLE};
 use crate::common::{Context, words};
 use schemars::JsonSchema;
-use scsi::disk::internal::has_typed_prefix;
+use scsi::disk::has_typed_prefix;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};

@@ -1,7 +1,7 @@
 //! Measures how long a disk takes for a command, before a profile is used on it.
 
 use crate::common::clock;
-use quorum_arbiter::internal::disk_fit::fastest_profile;
+use quorum_arbiter::disk::disk_fit::fastest_profile;
 use quorum_protocol::arbitration::Mode;
 use scsi::disk::Disk;
 use scsi::reservation::{Answer, Verb};

@@ -6,15 +6,14 @@
 //! * The state is read over the first path that responds.
 //! * Attentions that a read drained are never dropped. They are returned with their path.
 
-use super::nexus_lock;
-use super::opening;
+use super::{nexus_lock, opening};
 use crate::common::exit::Failure;
 use crate::common::{Context, Global, output, words};
 use scsi::disk::{AccessMethod, Disk, Identity, Options, Purpose};
-use scsi::internal::own::{self, Attribution};
-use scsi::internal::session_lock::SessionLock;
-use scsi::internal::write_probe::{SessionMatch, match_session};
-use scsi::internal::{busy, is_path_failure, unopened_paths};
+use scsi::host::session_lock::SessionLock;
+use scsi::procedures::own::Attribution;
+use scsi::procedures::write_probe::{SessionMatch, match_session};
+use scsi::procedures::{busy, is_path_failure, own};
 use scsi::reservation::{
     Answer, Attention, Capabilities, Exchange, Key, NexusId, PersistentState, Registration, Reply,
     Verb,
@@ -312,7 +311,7 @@ impl Session {
 
     /// Returns whether this host has a path that does not work or could not be opened.
     pub(crate) fn lacks_paths(&self) -> bool {
-        self.working < self.disk.paths.len() || unopened_paths(&self.disk).next().is_some()
+        self.working < self.disk.paths.len() || !self.disk.unopened_paths.is_empty()
     }
 
     /// Returns whether `path` may be unregistered even though a registration matches it. The

@@ -4,8 +4,8 @@
 //! These keys are recognisable by their upper 32 bits. If a command is killed,
 //! `disk check --cleanup` can therefore find and remove its keys.
 
-use quorum_arbiter::internal::admission::{TEMPORARY_KEY_PREFIX, unused_key_with_prefix};
-use quorum_arbiter::internal::classify::POWER_CYCLE_MARK_PREFIX;
+use quorum_arbiter::disk::admission::{TEMPORARY_KEY_PREFIX, unused_key_with_prefix};
+use quorum_arbiter::disk::classify::POWER_CYCLE_MARK_PREFIX;
 use scsi::reservation::{Key, PersistentState, RegisterOptions, Verb};
 
 /// Returns a temporary key that is not registered yet.

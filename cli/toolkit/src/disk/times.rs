@@ -6,8 +6,7 @@ use crate::common::exit::{Exit, Failure};
 use crate::common::schema::{ModeName, ProfileName};
 use qlog::Cluster;
 use quorum_protocol::arbitration::Mode;
-use quorum_protocol::times::internal::{Choice, Profile};
-use quorum_protocol::times::{Demand, Times};
+use quorum_protocol::times::{Choice, Demand, Profile, Times};
 use schemars::JsonSchema;
 use serde::Serialize;
 

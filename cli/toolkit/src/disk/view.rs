@@ -3,9 +3,9 @@
 use super::session::{DiskInfo, PathAttention, Reading};
 use crate::common::output::{DETAIL_STYLE, HEADING_STYLE, WARNING_STYLE};
 use crate::common::words;
-use quorum_arbiter::internal::classify::KeyFormat;
+use quorum_arbiter::disk::classify::KeyFormat;
 use scsi::disk::Identity;
-use scsi::internal::own::Attribution;
+use scsi::procedures::own::Attribution;
 use scsi::reservation::{NexusId, Registration, Reservation};
 use std::io::{self, Write};
 

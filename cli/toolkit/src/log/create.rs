@@ -105,7 +105,7 @@ impl Args {
             name: self.cluster.clone(),
             times,
         };
-        let made = qlog::internal::recreate(&storage, format, cluster, &mut |done| {
+        let made = qlog::maintenance::recreate(&storage, format, cluster, &mut |done| {
             bar.set_progress(done, format.region_bytes);
         });
         drop(bar);

@@ -16,7 +16,6 @@ use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::{ERROR_STYLE, HEADING_STYLE, Report, WARNING_STYLE};
 use crate::common::words::quoted;
-use crate::compat;
 use crate::disk::freeing::CHECKS;
 use crate::disk::opening;
 use crate::disk::plan::{self, Consent};
@@ -25,11 +24,10 @@ use nix::sys::statfs::{self, FsType, Statfs};
 use qlog::storage::FileStorage;
 use qlog::{Format, Storage};
 use quorum_arbiter::block::content;
-use quorum_arbiter::internal::classify::{Content, Contents, first_data};
+use quorum_arbiter::disk::classify::{Content, Contents, first_data};
 use quorum_arbiter::lun::Lun;
 use schemars::JsonSchema;
-use scsi::disk::internal::has_typed_prefix;
-use scsi::disk::internal::partition_mappings;
+use scsi::disk::{has_typed_prefix, partition_mappings};
 use scsi::linux::{BlockDevice, Roots, block_device, loop_devices_on};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -458,7 +456,7 @@ fn identify_contents(
         .map(str::to_owned)
         .collect();
     if let Some(log) = log {
-        found.retain(|what| !compat::is_quorum_log(what) && what != content::UNKNOWN);
+        found.retain(|what| !what.starts_with("a quorum log") && what != content::UNKNOWN);
         found.push(log);
     }
     found

@@ -18,7 +18,7 @@ use crate::common::words::quoted;
 use crate::disk::audit;
 use crate::disk::plan::Consent;
 use crate::disk::times::DEFAULT_CLUSTER_NAME;
-use qlog::internal::{MoveError, finish_move, move_log, peek_any};
+use qlog::maintenance::{MoveError, finish_move, move_log, peek_any};
 use qlog::storage::FileStorage;
 use qlog::{Claim, Fencing, Format, Inactive, OpenError, Owner, Root, Storage};
 use schemars::JsonSchema;

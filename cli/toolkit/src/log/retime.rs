@@ -4,7 +4,7 @@ use super::taking::Taking;
 use crate::common::args::parse_positive_duration;
 use crate::common::named::ProfileArg;
 use crate::disk::plan::Consent;
-use quorum_protocol::times::internal::Choice;
+use quorum_protocol::times::Choice;
 use std::time::Duration;
 
 /// `qctl log retime`.

@@ -13,7 +13,7 @@ use crate::common::output::{HEALTHY_STYLE, Report, WARNING_STYLE};
 use crate::disk::audit;
 use crate::disk::plan::{Consent, OVERWRITE_HELP};
 use crate::disk::session::Session;
-use qlog::internal::peek_any;
+use qlog::maintenance::peek_any;
 use qlog::{Format, Inactive, OpenError, Salvaged, Storage};
 use quorum_protocol::arbitration::KeyParts;
 use schemars::JsonSchema;

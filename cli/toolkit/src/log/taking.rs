@@ -3,7 +3,7 @@
 use crate::common::named::mode_parser;
 use crate::disk::times::parse_choice;
 use quorum_protocol::arbitration::Mode;
-use quorum_protocol::times::internal::Choice;
+use quorum_protocol::times::Choice;
 use std::path::PathBuf;
 
 /// A log, and what its contenders use.

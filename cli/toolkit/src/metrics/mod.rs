@@ -2,5 +2,5 @@
 
 mod server;
 
-pub(crate) use quorum_arbiter::internal::prometheus::{Histogram, Page, as_f64};
+pub(crate) use quorum_arbiter::text::prometheus::{Histogram, Page, as_f64};
 pub use server::{Address, serve};

@@ -26,11 +26,11 @@ use crate::common::words::quoted;
 use crate::common::{Context, output};
 use crate::disk::aptpl;
 use crate::disk::session::{Reading, Session};
-use quorum_arbiter::internal::setup::{SetupError, end_local_writes};
+use quorum_arbiter::setup::{SetupError, end_local_writes};
 use scsi::DiskError;
-use scsi::internal::fence::is_lio;
-use scsi::internal::own::Attribution;
-use scsi::internal::registration::{ExistingKey, Host};
+use scsi::procedures::fence::is_lio;
+use scsi::procedures::own::Attribution;
+use scsi::procedures::registration::{ExistingKey, Host};
 use scsi::reservation::{Key, PersistentState, ReservationType, Support};
 use std::time::Duration;
 
@@ -539,6 +539,7 @@ mod tests {
             file_system: "ext4".to_owned(),
         };
         let held = UsageKind::HeldBy {
+            is_lvm: true,
             holder: "/dev/dm-3".to_owned(),
             what: "lvm vg-lv".to_owned(),
         };

@@ -6,9 +6,9 @@
 
 use crate::common::exit::Failure;
 use crate::pacemaker::host_name;
-use quorum_arbiter::internal::classify::FENCE_AGENT_MAGIC;
-use scsi::internal::hash::fnv1a64;
-use scsi::internal::passwords;
+use quorum_arbiter::disk::classify::FENCE_AGENT_MAGIC;
+use scsi::hash::fnv1a64;
+use scsi::passwords;
 use scsi::reservation::Key;
 use std::io::{self, Read};
 use std::time::Duration;

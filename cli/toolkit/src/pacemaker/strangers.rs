@@ -10,8 +10,8 @@
 use super::parameters::Args;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
-use quorum_arbiter::internal::classify::KeyFormat;
-use quorum_arbiter::internal::setup::within;
+use quorum_arbiter::disk::classify::KeyFormat;
+use quorum_arbiter::setup::within;
 use scsi::reservation::{Key, PersistentState};
 use std::collections::BTreeSet;
 use std::process::{Command, Stdio};

@@ -9,10 +9,10 @@ use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_ST
 use crate::common::schema::{ModeName, ProfileName};
 use crate::common::table::{Column, Table, styled};
 use crate::disk::times::solve;
-use quorum_arbiter::internal::disk_fit::{self, Fit};
+use quorum_arbiter::disk::disk_fit;
+use quorum_arbiter::disk::disk_fit::Fit;
 use quorum_protocol::arbitration::Mode;
-use quorum_protocol::times::internal::Profile;
-use quorum_protocol::times::{Demand, Measured, Times, check_measurements};
+use quorum_protocol::times::{Demand, Measured, Profile, Times, check_measurements};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};

@@ -7,7 +7,7 @@ use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use schemars::JsonSchema;
 use scsi::device::schedule::Schedule;
-use scsi::internal::hash::fnv1a64;
+use scsi::hash::fnv1a64;
 use scsi::iscsi::keyring::Keyring;
 use scsi::iscsi::name::check_name;
 use scsi::iscsi::target::{

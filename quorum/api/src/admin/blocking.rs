@@ -2,7 +2,7 @@
 //! of the caller's runtime.
 
 use super::AdminError;
-use quorum_arbiter::internal::threads;
+use quorum_arbiter::process::threads;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 /// `None` only while it is dropped.

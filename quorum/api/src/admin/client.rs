@@ -339,7 +339,7 @@ fn build_request(
 ) -> Result<Request<Full<Bytes>>, AdminError> {
     Request::builder()
         .method(method)
-        .uri(uri)
+        .uri(format!("{}{uri}", requests::openapi::PREFIX))
         .header("host", "qctl")
         .header(WITHIN_HEADER, within.as_millis().to_string())
         .body(Full::new(body.into()))

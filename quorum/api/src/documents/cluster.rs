@@ -1,5 +1,6 @@
 //! The documents that describe a cluster. `qctl` derives its text output from them too.
 
+use super::{Condition, GroupFacts, GroupFencing, Health, ParentGroup};
 use crate::constraints::POSITION_PATTERN;
 use crate::constraints::{DISK_STATES, GROUP_STATES, NODE_STATES, RESOURCE_STATES};
 use crate::extensible::extensible;
@@ -7,40 +8,67 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The cluster, as one node sees it.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Status {
-    /// The cluster's name.
-    pub cluster: String,
-    /// True if there are no problems.
-    pub healthy: bool,
-    /// A short description of each problem.
-    pub problems: Vec<String>,
-    /// The node that was asked.
-    pub seen_by: String,
-    /// The log position of the responding node's database replica.
-    #[schemars(pattern(POSITION_PATTERN))]
-    pub position: String,
-    /// The owner of the quorum disk, as far as this node knows.
-    pub owner: Option<String>,
-    /// This node's role: `owner`, `member`, `orphan` or `seeking`.
-    #[schemars(extend("enum" = ["owner", "member", "orphan", "seeking"]))]
-    pub role: String,
-    /// The quorum disk.
-    pub disk: Disk,
-    /// All quorum disks, if the cluster uses a set of disks. In that case, `disk` is a member of
-    /// the set.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub disks: Option<DiskSet>,
-    /// The nodes.
-    pub nodes: Vec<Node>,
-    /// The groups.
-    pub groups: Vec<Group>,
-    /// The cluster-wide hold for infrastructure maintenance. During the hold, the cluster does not
-    /// check, restart or move groups.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hold: Option<Hold>,
-}
+extensible!(
+    /// The cluster, as one node sees it.
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+    #[non_exhaustive]
+    pub struct Status {
+        /// The cluster's name.
+        pub cluster: String,
+        /// True if there are no problems.
+        pub healthy: bool,
+        /// A short description of each problem.
+        pub problems: Vec<String>,
+        /// The node that was asked.
+        pub seen_by: String,
+        /// The log position of the responding node's database replica.
+        #[schemars(pattern(POSITION_PATTERN))]
+        pub position: String,
+        /// The owner of the quorum disk, as far as this node knows.
+        pub owner: Option<String>,
+        /// This node's role: `owner`, `member`, `orphan` or `seeking`.
+        #[schemars(extend("enum" = ["owner", "member", "orphan", "seeking"]))]
+        pub role: String,
+        /// The quorum disk.
+        pub disk: Disk,
+        /// All quorum disks, if the cluster uses a set of disks. In that case, `disk` is a member of
+        /// the set.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub disks: Option<DiskSet>,
+        /// The nodes.
+        pub nodes: Vec<Node>,
+        /// The groups.
+        pub groups: Vec<Group>,
+        /// The cluster-wide hold for infrastructure maintenance. During the hold, the cluster does not
+        /// check, restart or move groups.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub hold: Option<Hold>,
+        /// The verdict.
+        #[serde(flatten)]
+        pub health: Health,
+        /// What each group's failover waits for, by group name.
+        #[serde(default)]
+        pub fencing: BTreeMap<String, GroupFencing>,
+        /// The roll, while it is running or halted.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub roll: Option<crate::requests::RollStatus>,
+        /// The groups that have instances, by name.
+        #[serde(default)]
+        pub parents: BTreeMap<String, ParentGroup>,
+        /// The conditions, the worst first.
+        #[serde(default)]
+        pub conditions: Vec<Condition>,
+        /// The worst condition in one line, unless the cluster is healthy.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub headline: Option<String>,
+        /// The timing profile.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub profile: Option<String>,
+        /// The facts behind `why`, for each group that has any.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        pub group_facts: BTreeMap<String, GroupFacts>,
+    }
+);
 
 impl Status {
     /// The problem reported by a node that is catching up. The node knows the owner, but its
@@ -254,18 +282,30 @@ pub struct Changed {
     pub remarks: Vec<String>,
 }
 
-/// The predicted effect of a failure or change.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Plan {
-    /// The scenario that was evaluated.
-    pub what: String,
-    /// The groups that would be affected.
-    pub groups: Vec<Fate>,
-    /// Whether the other nodes have capacity for every group of the failing node. Present only if
-    /// some group in the cluster specifies memory or processors.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub absorbed: Option<bool>,
-}
+extensible!(
+    /// The predicted effect of a failure or change.
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+    #[non_exhaustive]
+    pub struct Plan {
+        /// The scenario that was evaluated.
+        pub what: String,
+        /// The groups that would be affected.
+        pub groups: Vec<Fate>,
+        /// Whether the other nodes have capacity for every group of the failing node. Present only if
+        /// some group in the cluster specifies memory or processors.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub absorbed: Option<bool>,
+        /// What the failover of each affected group waits for, by group name.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        pub fencing: BTreeMap<String, GroupFencing>,
+        /// The conditions that make the cluster unhealthy already, except the states of groups.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub conditions: Vec<Condition>,
+        /// Further effects of the failure, and what the prediction assumes.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub remarks: Vec<String>,
+    }
+);
 
 /// The predicted outcome for one group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
@@ -282,4 +322,39 @@ pub struct Fate {
     /// milliseconds. The lost node's lease must expire first. Null if no node is lost.
     #[serde(default)]
     pub after_ms: Option<u64>,
+}
+
+impl Status {
+    /// Returns whether the responding node is still catching up. If so, this document may lack some
+    /// groups and nodes.
+    #[must_use]
+    pub fn is_behind(&self) -> bool {
+        self.problems.iter().any(|problem| problem == Self::BEHIND)
+    }
+}
+
+impl Group {
+    /// Returns whether a failover of this group would displace others.
+    #[must_use]
+    pub fn failover_displaces(&self) -> bool {
+        self.why.contains(Self::DISPLACES)
+    }
+}
+
+impl Resource {
+    /// Returns why the resource's health check is failing, while the resource is still online.
+    #[must_use]
+    pub fn check_failure(&self) -> Option<&str> {
+        let why = self.why.as_deref().filter(|_| self.state == "online")?;
+        why.strip_prefix(quorum_core::health_check::FAILING_PREFIX)
+    }
+
+    /// Returns why the job of an online timer has failed or will not run.
+    #[must_use]
+    pub fn job_failure(&self) -> Option<&str> {
+        use quorum_core::kinds::{NO_RUN_PREFIX, RUN_FAILED_PREFIX, TypeFacts};
+        let is_online_timer = self.state == "online" && TypeFacts::of(&self.kind).is_timer();
+        let why = self.why.as_deref().filter(|_| is_online_timer)?;
+        (why.starts_with(RUN_FAILED_PREFIX) || why.starts_with(NO_RUN_PREFIX)).then_some(why)
+    }
 }

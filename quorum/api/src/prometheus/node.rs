@@ -114,7 +114,7 @@ fn add_copies(page: &mut Page, metrics: &Metrics) {
         vec![("group", &copy.group), ("node", &copy.node)]
     });
     let help = "1 while this copy of a replicated group is current.";
-    copies.flag("qctl_copy_current", help, crate::compat::is_current);
+    copies.flag("qctl_copy_current", help, |copy| copy.state == "current");
     let help = "1 while this copy is the primary.";
     copies.flag("qctl_copy_primary", help, |copy| copy.primary);
     let help = "How much of its primary's log a connected standby has yet to replay.";

@@ -82,40 +82,20 @@ pub struct LogOut {}
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct GetAccess {}
 
-/// The state of HTTPS access, as seen by one node.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Access {
-    /// The node that was asked.
-    pub seen_by: String,
-    /// The HTTPS settings for all nodes; null while HTTPS access is disabled.
-    pub open: Option<OpenAccess>,
-    /// The result of applying the HTTPS settings on this node; null until the node has tried to
-    /// apply them.
-    pub listening: Option<Listening>,
-    /// The tokens, without their secrets.
-    pub tokens: Vec<Grant>,
-}
-
-/// The same request as [`GetAccess`], with a response type that has every field.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct GetAccessDetails {}
-
-impl super::Request for GetAccessDetails {
-    const METHOD: super::Method = GetAccess::METHOD;
-    const PATH: &'static str = GetAccess::PATH;
-    type Answer = AccessDetails;
-}
-
 extensible!(
     /// The state of HTTPS access, as seen by one node.
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
-    #[schemars(rename = "Access")]
     #[non_exhaustive]
-    pub struct AccessDetails {
-        /// The settings, addresses and tokens.
-        #[serde(flatten)]
-        pub access: Access,
+    pub struct Access {
+        /// The node that was asked.
+        pub seen_by: String,
+        /// The HTTPS settings for all nodes; null while HTTPS access is disabled.
+        pub open: Option<OpenAccess>,
+        /// The result of applying the HTTPS settings on this node; null until the node has tried to
+        /// apply them.
+        pub listening: Option<Listening>,
+        /// The tokens, without their secrets.
+        pub tokens: Vec<Grant>,
         /// When this node's certificate expires, in UTC.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub certificate_until: Option<String>,

@@ -36,8 +36,8 @@ mod watchdog;
 mod witnesses;
 
 pub use access::{
-    Access, AccessDetails, Caller, CloseAccess, GetAccess, GetAccessDetails, GetDescription, Grant,
-    GrantAccess, Listening, LogIn, LogOut, May, OpenAccess, RevokeAccess, WhoAmI,
+    Access, Caller, CloseAccess, GetAccess, GetDescription, Grant, GrantAccess, Listening, LogIn,
+    LogOut, May, OpenAccess, RevokeAccess, WhoAmI,
 };
 pub use cluster::{
     AcceptNoAptpl, CancelQueued, Cancelled, ForgetCluster, Forgotten, GiveUpDisks, GivenUp,
@@ -60,7 +60,6 @@ pub use plans::{
 };
 pub use power::{AddPower, FenceMode, FenceNode, GetPower, NodePower, PowerDevice, RemovePower};
 pub use profile::{ProfileChange, SetProfile};
-pub use read_requests::GetHealth;
 pub use read_requests::{
     GetCheck, GetEvents, GetMetrics, GetNetworks, GetPulse, GetStatus, GetWaiting, PlanDiskFails,
     PlanNetworkFails, PlanNodeFails, SeeDisk, Waits,
@@ -94,14 +93,11 @@ pub use witnesses::{GetHostedDisks, HostedDisk, HostedDisks, InviteWitness};
 use crate::documents::{
     Changed, Check, Event, Metrics, Network, Plan, Pulse, Seen, Status, Versions,
 };
-use crate::documents::{PlanWithFencing, StatusWithHealth};
 use routes::SchemaOf;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-crate::compat::aliases!(requests);
 
 /// Names of settings, with their values. An empty value stands for the default.
 pub type Settings = BTreeMap<String, String>;
@@ -146,46 +142,32 @@ pub struct Terms {
     pub waiter: String,
 }
 
-/// Selects the type that describes a response. A row names one after `as` if the service sends
-/// more fields than the released response type has.
-macro_rules! described {
-    ($answer:ty) => {
-        $answer
-    };
-    ($answer:ty, $sent:ty) => {
-        $sent
-    };
-}
-
 macro_rules! routes {
-    ($($(#[$only:meta])? $method:ident $path:literal $need:ident $request:ident => $answer:ty $(as $sent:ty)?;)*) => {
+    ($($(#[$only:meta])? $method:ident $path:literal $need:ident $request:ident => $answer:ty;)*) => {
         $($(#[$only])? impl Request for $request {
             const METHOD: Method = Method::$method;
             const PATH: &'static str = $path;
             type Answer = $answer;
         })*
 
-        /// What only the service needs. This module is not part of the supported API.
-        pub mod internal {
-            /// One variant for each type of request. When a request is added, the service does not
-            /// compile until it handles that request.
-            #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-            pub enum Kind {
-                $($(#[$only])? #[doc = concat!("`", $path, "`")] $request,)*
-            }
+        /// One variant for each type of request. When a request is added, the service does not
+        /// compile until it handles that request.
+        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        pub enum Kind {
+            $($(#[$only])? #[doc = concat!("`", $path, "`")] $request,)*
+        }
 
-            /// An action that is generic over the type of a request.
-            pub trait Visitor {
-                /// Acts on a request of type `R`, and returns whether that succeeded.
-                fn visit<R: super::Request>(self) -> bool;
-            }
+        /// An action that is generic over the type of a request.
+        pub trait Visitor {
+            /// Acts on a request of type `R`, and returns whether that succeeded.
+            fn visit<R: Request>(self) -> bool;
+        }
 
-            impl Kind {
-                /// Calls the visitor with this kind's type.
-                pub fn visit(self, visitor: impl Visitor) -> bool {
-                    match self {
-                        $($(#[$only])? Self::$request => visitor.visit::<super::$request>(),)*
-                    }
+        impl Kind {
+            /// Calls the visitor with this kind's type.
+            pub fn visit(self, visitor: impl Visitor) -> bool {
+                match self {
+                    $($(#[$only])? Self::$request => visitor.visit::<$request>(),)*
                 }
             }
         }
@@ -195,44 +177,17 @@ macro_rules! routes {
             method: Method::$method,
             path: $path,
             name: stringify!($request),
-            need: Need::$need,
-            kind: internal::Kind::$request,
+            need: AccessRequirement::$need,
+            kind: Kind::$request,
             request: SchemaOf::<$request>::inline,
-            answer: SchemaOf::<described!($answer $(, $sent)?)>::reference,
+            answer: SchemaOf::<$answer>::reference,
         },)*];
     };
 }
 
-macro_rules! released_kinds {
-    ($($(#[$only:meta])? $method:ident $path:literal $need:ident $request:ident => $answer:ty $(as $sent:ty)?;)*) => {
-        /// One variant for each type of request in version 0.1.3. [`ROUTES`] has the later ones too.
-        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-        pub enum RequestKind {
-            $($(#[$only])? #[doc = concat!("`", $path, "`")] $request,)*
-        }
-
-        impl RequestKind {
-            /// Looks up the request for a `GET` or `POST` of this path.
-            #[must_use]
-            pub fn of(is_post: bool, path: &str) -> Option<Self> {
-                let kind = internal::Kind::of(is_post, path)?;
-                let all = [$($(#[$only])? (internal::Kind::$request, Self::$request),)*];
-                all.into_iter().find_map(|(one, released)| (one == kind).then_some(released))
-            }
-        }
-    };
-}
-
-macro_rules! requests {
-    ({ $($released:tt)* } { $($later:tt)* }) => {
-        released_kinds! { $($released)* }
-        routes! { $($released)* $($later)* }
-    };
-}
-
 // The columns are: method, path, required permission, request type and response type.
-requests! {{
-    Get    "/status"                                Look         GetStatus        => Status as StatusWithHealth;
+routes! {
+    Get    "/status"                                Look         GetStatus        => Status;
     Get    "/pulse"                                 Look         GetPulse         => Pulse;
     Get    "/networks"                              Look         GetNetworks      => Vec<Network>;
     Get    "/copies"                                Look         GetCopies        => Vec<DataCopy>;
@@ -243,9 +198,9 @@ requests! {{
     Get    "/waiting"                               Look         GetWaiting       => Waits;
     Get    "/disk"                                  Administer   SeeDisk          => BTreeMap<String, String>;
     Get    "/hosted-disks"                          Look         GetHostedDisks   => HostedDisks;
-    Get    "/plan/node-fails/{node}"                Look         PlanNodeFails    => Plan as PlanWithFencing;
-    Get    "/plan/network-fails/{network}"          Look         PlanNetworkFails => Plan as PlanWithFencing;
-    Get    "/plan/disk-fails"                       Look         PlanDiskFails    => Plan as PlanWithFencing;
+    Get    "/plan/node-fails/{node}"                Look         PlanNodeFails    => Plan;
+    Get    "/plan/network-fails/{network}"          Look         PlanNetworkFails => Plan;
+    Get    "/plan/disk-fails"                       Look         PlanDiskFails    => Plan;
     Get    "/history"                               Look         GetHistory       => History;
     Stream "/events"                                Look         GetEvents        => Event;
 
@@ -343,13 +298,12 @@ requests! {{
     Get    "/whoami"                                Look         WhoAmI           => Caller;
     Post   "/login"                                 Look         LogIn            => Caller;
     Post   "/logout"                                Look         LogOut           => Caller;
-    Get    "/access"                                Administer   GetAccess        => Access as AccessDetails;
+    Get    "/access"                                Administer   GetAccess        => Access;
     Post   "/access/open"                           Administer   OpenAccess       => Changed;
     Post   "/access/close"                          Administer   CloseAccess      => Changed;
     Post   "/tokens/{name}/grant"                   Administer   GrantAccess      => Changed;
     Post   "/tokens/{name}/revoke"                  Administer   RevokeAccess     => Changed;
-} {
-    // New requests go here, because `RequestKind` was released as an exhaustive enum.
+
     Post   "/groups/{group}/forget-disk"            Administer   ForgetDisk       => Changed;
     Post   "/cluster/cancel"                        Administer   CancelQueued     => Cancelled;
     Post   "/cluster/accept-no-aptpl"               Administer   AcceptNoAptpl    => Changed;
@@ -358,4 +312,4 @@ requests! {{
     Post   "/cluster/profile"                       Administer   SetProfile       => ProfileChange;
     #[cfg(feature = "cluster")]
     Post   "/cluster/peer"                          Administer   FindPeer         => FoundPeer;
-}}
+}

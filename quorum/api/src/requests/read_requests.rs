@@ -7,17 +7,6 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct GetStatus {}
 
-/// The same request as [`GetStatus`], with a response type that includes the verdict.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct GetHealth {}
-
-impl super::Request for GetHealth {
-    const METHOD: super::Method = GetStatus::METHOD;
-    const PATH: &'static str = GetStatus::PATH;
-    type Answer = crate::documents::StatusWithHealth;
-}
-
 /// Returns a change indicator and the state of each machine. It is cheap enough to poll several
 /// times a second.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]

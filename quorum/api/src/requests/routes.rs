@@ -1,8 +1,7 @@
 //! Requests represented as data, used to describe the interface and to look up a request by its
 //! path.
 
-use super::internal::Kind;
-use super::{AccessRequirement, Method, ROUTES};
+use super::{AccessRequirement, Kind, Method, ROUTES};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use std::marker::PhantomData;
 

@@ -2,7 +2,7 @@
 
 use super::Arbiter;
 use super::self_stop::SharedTerm;
-use quorum_protocol::arbitration::internal::rehearsal::ChangeEvidence;
+use quorum_protocol::arbitration::rehearsal::ChangeEvidence;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// A view of one arbiter, which may outlive it.

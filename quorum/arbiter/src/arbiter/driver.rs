@@ -28,10 +28,7 @@ use super::stall::StallWatch;
 use super::watchdog_feeder::{NotArmed, WatchdogFeeder};
 use crate::host::now;
 use quorum_protocol::Instant;
-use quorum_protocol::arbitration::internal::{
-    Control, Message, Order, has_kept_disk_closed, lineage,
-};
-use quorum_protocol::arbitration::{Arbitration, Event, PathId, Stopped};
+use quorum_protocol::arbitration::{Arbitration, Control, Event, Message, Order, PathId, Stopped};
 use scsi::device::Companion;
 use scsi::reservations::Reservations;
 use std::io;
@@ -163,7 +160,7 @@ impl Driver {
     fn execute(&mut self, order: Order) {
         match order {
             Order::StoreLineage => {
-                if let Some(lineage) = lineage(&self.machine) {
+                if let Some(lineage) = self.machine.lineage() {
                     self.lineage_file.store(lineage);
                 }
             }
@@ -203,7 +200,7 @@ impl Driver {
             Order::DisarmWatchdog => self.watchdog.iter().for_each(WatchdogFeeder::disarm),
             Order::Report(event) => {
                 if matches!(event, Event::Stopped(_)) {
-                    let is_closed = has_kept_disk_closed(&self.machine);
+                    let is_closed = self.machine.has_kept_disk_closed();
                     self.has_kept_closed.store(is_closed, Ordering::Release);
                     self.term.end();
                 }

@@ -1,11 +1,11 @@
 //! Takes a program's own arbiter through the guards of every other contender.
 
 use super::{Arbiter, ContendOptions, QuorumLog, Settings, StartError};
-use crate::internal::classify::Contents;
-use crate::internal::setup::{
+use crate::disk::classify::Contents;
+use crate::lun::Lun;
+use crate::setup::{
     ExpectedDisk, Guards, KnownDisks, LocalUse, ReadyDisk, SessionLocks, SetupError, SharedContent,
 };
-use crate::lun::Lun;
 use scsi::disk::Disk;
 use std::io;
 

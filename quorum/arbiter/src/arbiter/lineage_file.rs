@@ -10,8 +10,8 @@
 use super::names::file_name;
 use super::{LockError, Settings};
 use crate::host::boot_id;
-use quorum_protocol::arbitration::internal::Lineage;
-use scsi::internal::files::{Readers, open_for};
+use quorum_protocol::arbitration::Lineage;
+use scsi::host::files::{Readers, open_for};
 use scsi::reservation::Key;
 use std::fs::File;
 use std::io::{self, Read};
@@ -40,12 +40,8 @@ impl LineageFile {
     }
 
     /// Opens or creates the file. The nexuses must be locked.
-    pub(super) fn open(path: PathBuf, follows_old_version: bool) -> Result<Self, LockError> {
-        let mut file = Self::read(&path).map_err(|source| LockError::File { path, source })?;
-        let mut lineage = file.stored.clone();
-        lineage.is_unrecorded |= follows_old_version;
-        file.store(&lineage);
-        Ok(file)
+    pub(super) fn open(path: PathBuf) -> Result<Self, LockError> {
+        Self::read(&path).map_err(|source| LockError::File { path, source })
     }
 
     fn read(path: &Path) -> io::Result<Self> {
@@ -117,7 +113,7 @@ mod tests {
         assert_eq!(parse(IMAGE, "5c1e/25/90"), None);
 
         let dir = TestDir::new("lineage");
-        let open = |name| LineageFile::open(dir.path().join(name), false).unwrap();
+        let open = |name| LineageFile::open(dir.path().join(name)).unwrap();
         open("own").store(&lineage);
         assert_eq!(open("own").stored, lineage);
         std::fs::copy(dir.path().join("own"), dir.path().join("copy")).unwrap();

@@ -13,9 +13,9 @@
 
 use super::names::{common_prefix, file_name};
 use crate::host::now;
-use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
 use quorum_protocol::Instant;
-use scsi::internal::lock_file::{self, Sharing};
+use scsi::host::lock_file;
+use scsi::host::lock_file::Sharing;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -160,12 +160,6 @@ impl NexusLocks {
         self.runtime_dir == runtime_dir && self.wwid == wwid
     }
 
-    /// Returns whether a version that records no keys was the last to hold a lock, in this boot.
-    pub(super) fn follow_old_version(&self) -> bool {
-        let held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
-        held.values().any(|lock| lock.follows_old_version)
-    }
-
     /// Returns a duplicate descriptor of each lock.
     pub(super) fn descriptors(&self) -> io::Result<Vec<OwnedFd>> {
         let held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
@@ -178,7 +172,6 @@ impl NexusLocks {
 pub(super) struct NexusLock {
     file: File,
     is_handed_out: AtomicBool,
-    follows_old_version: bool,
 }
 
 impl Drop for NexusLock {
@@ -235,13 +228,11 @@ impl NexusLock {
         };
         match lock_file::try_take(&path, Sharing::Exclusive).map_err(failed)? {
             Some(mut file) => {
-                let follows_old_version = is_of_old_version(&mut file) && is_of_this_boot(&file);
                 write_pid(&mut file).map_err(failed)?;
                 let is_handed_out = AtomicBool::new(false);
                 Ok(Self {
                     file,
                     is_handed_out,
-                    follows_old_version,
                 })
             }
             None => Err(LockError::Taken {
@@ -266,20 +257,6 @@ fn living_holder(path: &Path, recorded: Option<u32>) -> Option<u32> {
     let pids = Vec::from_iter(lock_file::holders(path).iter().map(|one| one.pid));
     let confirmed = recorded.filter(|pid| pids.is_empty() || pids.contains(pid));
     confirmed.or(pids.first().copied())
-}
-
-fn is_of_old_version(file: &mut File) -> bool {
-    let is_unpadded = file
-        .metadata()
-        .is_ok_and(|it| it.len() < u64::from(PID_WIDTH));
-    is_unpadded && read_pid(file).is_some()
-}
-
-/// Relies on the wall clock, which may have been set, only if the file can outlast a boot.
-fn is_of_this_boot(file: &File) -> bool {
-    let age = || file.metadata().ok()?.modified().ok()?.elapsed().ok();
-    fstatfs(file).is_ok_and(|it| it.filesystem_type() == TMPFS_MAGIC)
-        || age().is_some_and(|age| age < now().elapsed_since_zero())
 }
 
 fn write_pid(file: &mut File) -> io::Result<()> {
@@ -356,16 +333,6 @@ mod tests {
         // A child process of another test may hold a copy of the descriptor until it calls exec.
         NexusLock::take_with_deadline(dir.path(), "naa.1", "a", now() + Duration::from_mins(1))
             .unwrap();
-    }
-
-    #[test]
-    fn a_lock_file_of_an_old_version_is_recognised_once() {
-        let dir = TestDir::new("old-lock");
-        let take = || take(dir.path(), "disk", "a").unwrap();
-        assert!(!take().follows_old_version);
-        std::fs::write(dir.path().join("arbiter+disk+a"), "4711\n").unwrap();
-        assert!(take().follows_old_version);
-        assert!(!take().follows_old_version);
     }
 
     #[test]

@@ -7,8 +7,7 @@
 
 use super::alarm::Alarm;
 use super::lost_write_file::LostWriteFile;
-use quorum_protocol::arbitration::PathId;
-use quorum_protocol::arbitration::internal::PathReport;
+use quorum_protocol::arbitration::{PathId, PathReport};
 use scsi::reservations::Reservations;
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};

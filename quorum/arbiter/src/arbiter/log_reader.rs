@@ -9,10 +9,9 @@
 //! that time to prefetch the data needed to open the log.
 
 use super::alarm::Alarm;
-use qlog::internal::MarkWatch;
+use qlog::maintenance::MarkWatch;
 use qlog::{Parked, Root};
-use quorum_protocol::arbitration::internal::{LogQuery, Message, is_mark_for};
-use quorum_protocol::arbitration::{Input, NodeNumber, ParkedMark};
+use quorum_protocol::arbitration::{Input, LogQuery, Message, NodeNumber, ParkedMark, is_mark_for};
 use scsi::reservation::Key;
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, SyncSender, sync_channel};

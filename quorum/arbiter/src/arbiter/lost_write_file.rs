@@ -9,7 +9,7 @@ use super::Settings;
 use super::names::file_name;
 use crate::host::now;
 use crate::lun::Lun;
-use scsi::internal::files::write_public;
+use scsi::host::files::write_public;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::PathBuf;

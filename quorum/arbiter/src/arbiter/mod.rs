@@ -46,7 +46,6 @@ mod alarm;
 mod change_watch;
 mod driver;
 mod guarded;
-pub mod internal;
 mod lineage_file;
 mod lock;
 mod log_paths;
@@ -55,6 +54,8 @@ mod lost_write_file;
 mod names;
 mod notice;
 mod notice_text;
+mod on_disk;
+mod orders;
 mod ownership;
 mod path;
 mod path_watcher;
@@ -69,11 +70,15 @@ mod urgent;
 mod watchdog_feeder;
 
 pub use crate::host::{WatchdogError, WatchdogOptions, now, runtime_dir, state_dir};
+pub(crate) use change_watch::ChangeWatch;
 pub use guarded::Consent;
-pub use lock::LockError;
+pub use lock::{LockError, lock_nexuses};
+pub(crate) use lock::{NexusLocks, has_lock_files};
 pub(crate) use log_paths::LogPaths;
 pub use log_reader::QuorumLog;
+pub use names::file_name as host_file_name;
 pub use notice::{ArbiterEvent, Notice, Notices};
+pub(crate) use on_disk::{Preparation, start_on_disk};
 pub use ownership::{Fenced, Ownership, Stage};
 pub use serials::SerialNotice;
 pub use stall::Stall;
@@ -81,19 +86,16 @@ pub use urgent::{Scheduling, make_thread_urgent};
 
 use crate::host::realtime::STACK_BYTES;
 use crate::host::watchdog;
-use crate::internal::setup::DeviceStack;
 use crate::lun::Lun;
+use crate::setup::DeviceStack;
 use alarm::Alarm;
-use change_watch::ChangeWatch;
 use driver::{Driver, Inbox};
 use lineage_file::LineageFile;
-use lock::NexusLocks;
 use log_reader::{ClaimedIncarnation, LogReader};
 use path::Path;
-use quorum_protocol::arbitration::internal::{
-    Control, InternalGuards, PathTraits, Setup, check_times,
+use quorum_protocol::arbitration::{
+    Config, Control, KeyMarks, PathId, PathTraits, Setup, Stopped, check_times,
 };
-use quorum_protocol::arbitration::{Config, KeyMarks, PathId, Stopped};
 use requests::Requests;
 use scsi::disk::Disk;
 use scsi::reservation::Key;
@@ -109,8 +111,6 @@ use std::sync::mpsc::channel;
 use std::sync::{Arc, PoisonError};
 use std::thread::JoinHandle;
 use watchdog_feeder::WatchdogFeeder;
-
-crate::compat::aliases!(arbiter);
 
 /// The configuration of an arbiter.
 #[derive(Clone, Debug)]
@@ -177,10 +177,10 @@ pub struct ContendOptions {
     /// The priority of the arbiter's threads.
     pub scheduling: Scheduling,
     /// Whether a term may resume, with a new [`Ownership`], after its proof has expired. The caller
-    /// must freeze its work meanwhile, and limit that with [`internal::end_term`].
+    /// must freeze its work meanwhile, and limit that with [`Arbiter::end_term`].
     pub outlasts_pauses: bool,
     /// Whether [`Arbiter::release`] leaves a disk reserved that was reserved when this node took
-    /// it. [`internal::has_kept_disk_closed`] says whether it has.
+    /// it. [`Arbiter::has_kept_disk_closed`] says whether it has.
     pub keeps_disk_closed: bool,
     /// Whether a challenger that gives up lets the owner know, which takes up to one round.
     pub announces_withdrawal: bool,
@@ -206,8 +206,6 @@ struct HostFacts {
     traits: PathTraits,
     /// Whether the host may still have writes from an earlier term.
     has_old_writes: bool,
-    /// Whether a version that records no keys has locked the disk under another name.
-    follows_old_version: bool,
     /// See [`Setup::former_keys`].
     former_keys: Vec<Key>,
     /// See [`Setup::rehearses_changes`].
@@ -236,24 +234,25 @@ impl Arbiter {
         paths: Vec<Box<dyn Reservations>>,
         settings: Settings,
     ) -> Result<Self, StartError> {
-        Self::start_with_options(paths, None, settings, ContendOptions::default())
-    }
-
-    /// Like [`Self::start`], but with a quorum log. If the log shows that the last owner handed the
-    /// disk over ([`Self::park`]), the arbiter takes the disk without waiting. After a power loss,
-    /// the log shows whether this node is still the owner ([`Self::record_log_claim`]).
-    ///
-    /// # Errors
-    /// See [`StartError`].
-    ///
-    /// # Panics
-    /// See [`Self::start`].
-    pub fn start_with_log(
-        paths: Vec<Box<dyn Reservations>>,
-        log: Box<dyn QuorumLog>,
-        settings: Settings,
-    ) -> Result<Self, StartError> {
-        Self::start_with_options(paths, Some(log), settings, ContendOptions::default())
+        let host = HostFacts {
+            traits: PathTraits {
+                may_grow: false,
+                confuses_sessions: false,
+                may_hide_paths: true,
+            },
+            has_old_writes: DeviceStack::of_wwid(&settings.wwid).find_writer().is_some(),
+            former_keys: Vec::new(),
+            rehearses_changes: false,
+            locks: None,
+        };
+        Self::launch(
+            paths,
+            None,
+            settings,
+            ContendOptions::default(),
+            host,
+            || Ok(()),
+        )
     }
 
     /// Starts contending on every path of `disk`, including those that a multipath map gains later.
@@ -262,9 +261,11 @@ impl Arbiter {
     /// Like `qctl arbitrate`, this refuses a disk that is in use on this host, that belongs to
     /// other cluster software, or whose name has led to another disk before.
     ///
-    /// `log` is the unit that [`Lun::on_disk`] made from this disk, or a part of it. It is used as
-    /// in [`Self::start_with_log`]. When it loses a write, the arbiter also fences that path, so
-    /// that the log can be claimed again on another.
+    /// `log` is the unit that [`Lun::on_disk`] made from this disk, or a part of it. If the log
+    /// shows that the last owner handed the disk over ([`Self::park`]), the arbiter takes the disk
+    /// without waiting. After a power loss, the log shows whether this node is still the owner
+    /// ([`Self::record_log_claim`]). When the unit loses a write, the arbiter also fences that
+    /// path, so that the log can be claimed again on another.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -274,53 +275,6 @@ impl Arbiter {
         settings: Settings,
     ) -> Result<Self, StartError> {
         Self::start_with_consent(disk, log, settings, &Consent::default())
-    }
-
-    /// Like [`Self::start_with_log`], but only registers, and does not take the disk until
-    /// [`Self::start_contending`] is called.
-    ///
-    /// # Errors
-    /// See [`StartError`].
-    ///
-    /// # Panics
-    /// See [`Self::start`].
-    pub fn start_registered_only(
-        paths: Vec<Box<dyn Reservations>>,
-        log: Box<dyn QuorumLog>,
-        settings: Settings,
-    ) -> Result<Self, StartError> {
-        let contend = ContendOptions {
-            in_line: true,
-            asks_first: false,
-            marks: None,
-            scheduling: Scheduling::default(),
-            outlasts_pauses: false,
-            keeps_disk_closed: true,
-            announces_withdrawal: false,
-        };
-        Self::start_with_options(paths, Some(log), settings, contend)
-    }
-
-    #[doc(hidden)]
-    pub fn start_with_options(
-        paths: Vec<Box<dyn Reservations>>,
-        log: Option<Box<dyn QuorumLog>>,
-        settings: Settings,
-        contend: ContendOptions,
-    ) -> Result<Self, StartError> {
-        let host = HostFacts {
-            traits: PathTraits {
-                may_grow: false,
-                confuses_sessions: false,
-                may_hide_paths: true,
-            },
-            has_old_writes: DeviceStack::of_wwid(&settings.wwid).find_writer().is_some(),
-            follows_old_version: false,
-            former_keys: Vec::new(),
-            rehearses_changes: false,
-            locks: None,
-        };
-        Self::launch(paths, log, settings, contend, host, || Ok(()))
     }
 
     /// Starts the arbiter, unless `check` fails. That runs once the nexuses are locked.
@@ -363,8 +317,7 @@ impl Arbiter {
             &settings.nexuses,
             now() + times.command_bound + times.lateness,
         )?;
-        let follows_old_version = host.follows_old_version || locks.follow_old_version();
-        let lineage_file = LineageFile::open(lineage_path, follows_old_version)?;
+        let lineage_file = LineageFile::open(lineage_path)?;
         check()?;
 
         let notices = Notices::new();
@@ -432,9 +385,7 @@ impl Arbiter {
             keeps_disk_closed: contend.keeps_disk_closed,
             announces_withdrawal: contend.announces_withdrawal,
             former_keys: host.former_keys,
-            shortens_hand_over: true,
             rehearses_changes: host.rehearses_changes,
-            guards: InternalGuards::ALL_ON,
         });
         let has_kept_closed = Arc::new(AtomicBool::new(false));
         let changes = ChangeWatch::new(control.change_evidence(), Arc::clone(&term));
@@ -517,7 +468,7 @@ impl Arbiter {
     /// Like [`Self::release`], but frees the disk in any case. **It then admits every host,**
     /// including one that has lost it with writes still queued.
     pub fn release_and_open(&self) {
-        internal::allow_opening(self);
+        self.allow_opening();
         self.release();
     }
 
@@ -538,7 +489,7 @@ impl Arbiter {
         self.alarm.ring();
     }
 
-    /// Lets an arbiter created by [`Self::start_registered_only`] start contending. Never blocks.
+    /// Lets an arbiter with [`ContendOptions::in_line`] start contending. Never blocks.
     pub fn start_contending(&self) {
         self.requests.may_take.store(true, Ordering::Release);
         self.alarm.ring();

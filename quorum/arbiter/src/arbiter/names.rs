@@ -3,7 +3,7 @@
 //! Different lists of names never share a file name, barring a 64-bit hash collision between
 //! truncated names. A file name has no slash, no leading dot, and at most 200 bytes.
 
-use scsi::internal::hash::fnv1a64;
+use scsi::hash::fnv1a64;
 
 /// Maximum length of a file name before it is truncated and hashed. NAME_MAX is 255, and a suffix
 /// may follow.

@@ -10,7 +10,7 @@
 use super::term_facts::TermFacts;
 use crate::host::now;
 use quorum_protocol::Instant;
-use quorum_protocol::arbitration::internal::{TermState, WriteAccess};
+use quorum_protocol::arbitration::{TermState, WriteAccess};
 use quorum_protocol::tenancy::DiskAccessRight;
 use scsi::reservation::Key;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -155,7 +155,8 @@ impl Ownership {
     }
 
     /// Returns the state of the reservation, which outlasts the beginning of a hand-over.
-    pub(crate) fn access_right(&self) -> DiskAccessRight {
+    #[must_use]
+    pub fn access_right(&self) -> DiskAccessRight {
         self.lock().access_right(now())
     }
 
@@ -303,15 +304,15 @@ pub(super) mod tests {
     use crate::arbiter::term_facts::Challenges;
     use crate::host::now;
     use quorum_protocol::Instant;
+    use quorum_protocol::arbitration::Extension;
     use quorum_protocol::arbitration::Mode;
-    use quorum_protocol::arbitration::internal::Extension;
     use quorum_protocol::times::Profile;
     use std::sync::mpsc::{Receiver, TryRecvError, channel};
     use std::time::Duration;
 
     const FAR_FUTURE: Duration = Duration::from_secs(3600);
 
-    pub(in crate::arbiter) fn term_lasting(span: Duration) -> TermState {
+    pub(crate) fn term_lasting(span: Duration) -> TermState {
         let times = Profile::Classic.times(Mode::Persistent);
         TermState::new(now(), None, now() + span, &times)
     }

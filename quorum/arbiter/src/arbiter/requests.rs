@@ -2,8 +2,7 @@
 
 use super::log_paths::LogPaths;
 use quorum_protocol::Instant;
-use quorum_protocol::arbitration::internal::Request;
-use quorum_protocol::arbitration::{KeyMarks, NodeNumber};
+use quorum_protocol::arbitration::{KeyMarks, NodeNumber, Request};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 

@@ -12,8 +12,7 @@ use super::urgent::Scheduling;
 use crate::host::now;
 use crate::host::realtime::STACK_BYTES;
 use quorum_protocol::Instant;
-use quorum_protocol::arbitration::Event;
-use quorum_protocol::arbitration::internal::{TermState, Terms};
+use quorum_protocol::arbitration::{Event, TermState, Terms};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -142,7 +141,7 @@ mod tests {
     use crate::arbiter::alarm::Alarm;
     use crate::arbiter::notice::{ArbiterEvent, Notices};
     use crate::arbiter::ownership::tests::term_lasting;
-    use quorum_protocol::arbitration::internal::Terms as _;
+    use quorum_protocol::arbitration::Terms as _;
     use std::sync::Arc;
     use std::time::Duration;
 

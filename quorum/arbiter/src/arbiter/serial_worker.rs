@@ -7,8 +7,7 @@
 use super::alarm::Alarm;
 use super::notice::{ArbiterEvent, Notices};
 use super::serials::{Block, Serials};
-use quorum_protocol::arbitration::internal::is_canary;
-use quorum_protocol::arbitration::{ClusterTag, KeyParts, NodeNumber};
+use quorum_protocol::arbitration::{ClusterTag, KeyParts, NodeNumber, is_canary};
 use scsi::reservation::{Answer, Exchange, PersistentState, Reply};
 use std::io;
 use std::sync::Arc;

@@ -17,13 +17,14 @@
 //!   value, once per process.
 
 use super::names::file_name;
+use crate::host::files;
+use crate::host::files::DEFAULT_MODE;
 use crate::host::random::random_u32;
-use crate::internal::files::{self, DEFAULT_MODE};
 use nix::fcntl::{Flock, FlockArg};
-use quorum_protocol::arbitration::internal::FIRST_CANARY_SERIAL;
-use quorum_protocol::arbitration::{ClusterTag, NodeNumber};
-use scsi::internal::files::create_dirs;
-use scsi::internal::lock_file::{self, Sharing};
+use quorum_protocol::arbitration::{ClusterTag, FIRST_CANARY_SERIAL, NodeNumber};
+use scsi::host::files::create_dirs;
+use scsi::host::lock_file;
+use scsi::host::lock_file::Sharing;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};

@@ -1,8 +1,8 @@
 //! What an arbiter observes for the history in the log. Nothing here affects who owns the disk.
 
 use super::Ownership;
-use crate::internal::wall_clock::wall_ms_at;
-use qlog::internal::{Observations, Pauses, Sighting};
+use crate::host::wall_clock::wall_ms_at;
+use qlog::maintenance::{Observations, Pauses, Sighting};
 use qlog::{Epoch, LogId};
 use quorum_protocol::Instant;
 use quorum_protocol::arbitration::Event;

@@ -17,8 +17,6 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-crate::compat::aliases!(block::partitions);
-
 /// Alignment of partition boundaries, in bytes.
 const ALIGN: u64 = 1 << 20;
 
@@ -172,7 +170,7 @@ fn protective_mbr(blocks: u64, block_bytes: usize) -> Vec<u8> {
 /// # Errors
 /// Fails if the disk does not exist.
 pub fn data_partition_device(disk: &Path) -> io::Result<Option<PathBuf>> {
-    if let Some(tool) = crate::internal::partition_tool::needed_for(disk) {
+    if let Some(tool) = crate::host::partition_tool::needed_for(disk) {
         let mut rescan = Command::new(tool);
         rescan.arg("-u").arg(disk).process_group(0);
         let ended = rescan.stdin(Stdio::null()).output();

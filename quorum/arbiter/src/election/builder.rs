@@ -3,15 +3,15 @@
 use super::candidate::Candidate;
 use super::follower::Follower;
 use super::log_format::LOG_BYTES;
-use super::{Access, Election, Error, ErrorKind, Event, Profile, State, Timing};
-use super::{campaign, observer};
+use super::{
+    Access, Election, Error, ErrorKind, Event, Profile, State, Timing, campaign, observer,
+};
 use crate::arbiter::Scheduling;
-use crate::internal::setup::SharedContent;
-use qlog::internal::VALUE_BYTES_MAX;
+use crate::setup::SharedContent;
+use qlog::maintenance::VALUE_BYTES_MAX;
 use quorum_protocol::arbitration::Mode;
-use quorum_protocol::times::{Demand, Times, internal};
-use scsi::disk::internal::open_promptly;
-use scsi::disk::{Disk, OpenError, Options};
+use quorum_protocol::times::{Demand, Times};
+use scsi::disk::{Disk, OpenError, Options, open_promptly};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -111,11 +111,10 @@ impl Builder {
     }
 
     /// Selects a profile by the name that `qctl` uses: `fast`, `default`, `medium` or `classic`.
-    /// [`Profile`] lacks `medium`, which survives pauses three times as long as `default` does.
     pub fn profile_named(mut self, name: &str) -> Self {
-        let times = internal::Profile::from_name(name).map(|it| it.times(Mode::Persistent));
+        let times = Profile::from_name(name).map(|it| it.times(Mode::Persistent));
         self.times = times.ok_or_else(|| {
-            let names = internal::Profile::ALL.map(internal::Profile::name);
+            let names = Profile::ALL.map(Profile::name);
             let why = format!("the profile {name:?} is not one of {}", names.join(", "));
             Error::new(ErrorKind::InvalidInput, why)
         });

@@ -5,7 +5,7 @@ use super::events::Level;
 use super::follower::Follower;
 use super::pending::Promise;
 use super::{Error, ErrorKind, Leader, State, term};
-use crate::internal::threads;
+use crate::process::threads;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 

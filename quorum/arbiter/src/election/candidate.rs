@@ -7,17 +7,15 @@ use super::stopwatch::Stopwatch;
 use super::term::Message;
 use super::{Builder, Error, ErrorKind};
 use crate::arbiter::{Arbiter, ContendOptions, QuorumLog, Settings};
-use crate::internal::epoch_file::EpochFile;
-use crate::internal::setup::{
-    self, ExpectedDisk, Guards, KnownDisks, LocalUse, SessionLocks, SharedContent,
-};
+use crate::host::epoch_file::EpochFile;
 use crate::log::ExpectedCluster;
 use crate::lun::{Lun, LunReader};
+use crate::setup;
+use crate::setup::{ExpectedDisk, Guards, KnownDisks, LocalUse, SessionLocks, SharedContent};
 use qlog::OpenError;
 use quorum_protocol::arbitration::{Config, KeyParts, Mode, NodeNumber};
 use quorum_protocol::times::Times;
-use scsi::disk::internal::preview_arbiter;
-use scsi::disk::{Disk, Purpose};
+use scsi::disk::{Disk, Purpose, preview_arbiter};
 use scsi::reservation::Key;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -188,7 +186,7 @@ impl Candidate {
         let mut disk = self.open_again()?;
         let reader = lun_of(&mut disk, setup::OPEN_TIMEOUT)?.reader();
         loop {
-            let state = scsi::internal::read_state(&mut disk.paths, setup::OPEN_TIMEOUT)
+            let state = scsi::procedures::read_state(&mut disk.paths, setup::OPEN_TIMEOUT)
                 .map_err(|why| Error::unavailable(format!("cannot read the reservation: {why}")))?;
             let claimant = match qlog::peek(&reader) {
                 Ok(root) if root.parked.is_none() => Key::new(root.owner.key),

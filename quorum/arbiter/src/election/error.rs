@@ -2,8 +2,8 @@
 
 use super::InDoubt;
 use crate::arbiter::{LockError, StartError};
-use crate::internal::setup::SetupError;
 use crate::log::LogError;
+use crate::setup::SetupError;
 use qlog::{ClaimError, OpenError, StoreError};
 use quorum_protocol::arbitration::{Refused, Stopped};
 use std::error::Error as StdError;

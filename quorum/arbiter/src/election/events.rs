@@ -3,7 +3,7 @@
 
 use super::{Builder, Error};
 use crate::arbiter::{ArbiterEvent, SerialNotice};
-use crate::internal::threads;
+use crate::process::threads;
 use quorum_protocol::arbitration::{self, BarrierKind};
 use std::fmt;
 use std::sync::mpsc::{SyncSender, sync_channel};

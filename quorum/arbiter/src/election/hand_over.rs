@@ -11,7 +11,7 @@
 //! may still use after `lost`.
 
 use super::Error;
-use crate::internal::hand_over::Successor;
+use crate::hand_over::Successor;
 use quorum_protocol::Instant;
 use quorum_protocol::times::Times;
 use std::time::Duration;

@@ -8,7 +8,7 @@ use super::term::Message;
 use super::{Committed, Error, ErrorKind, InDoubt, State, Usage, lock};
 use crate::arbiter::{Ownership, now};
 use qlog::Layout;
-use qlog::internal::usage_of;
+use qlog::maintenance::usage_of;
 use quorum_protocol::Instant;
 use std::fmt;
 use std::sync::mpsc::Sender;

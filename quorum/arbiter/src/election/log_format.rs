@@ -10,7 +10,7 @@ use crate::log::{ExpectedCluster, LogError};
 use crate::lun::Lun;
 use qlog::{Cluster, Epoch, Format, OpenError, Storage};
 use quorum_protocol::arbitration::Mode;
-use quorum_protocol::times::internal::describe_label;
+use quorum_protocol::times::describe_label;
 use std::io;
 
 /// The default size of a new log.

@@ -7,7 +7,7 @@
 use super::Error;
 use super::candidate::Candidate;
 use super::pending::Promise;
-use crate::internal::threads;
+use crate::process::threads;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 

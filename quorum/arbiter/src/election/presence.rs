@@ -4,10 +4,9 @@
 use super::candidate::Candidate;
 use super::lock;
 use super::term::Message;
-use crate::internal::presence::{CHALLENGER_EXPIRY, Presence, PresenceFile, Program};
+use crate::host::presence::{CHALLENGER_EXPIRY, Presence, PresenceFile, Program};
 use quorum_protocol::Instant;
-use quorum_protocol::arbitration::Event;
-use quorum_protocol::arbitration::internal::is_canary;
+use quorum_protocol::arbitration::{Event, is_canary};
 use std::collections::BTreeMap;
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};

@@ -6,7 +6,7 @@ use super::stopwatch::Timed;
 use super::{Error, ErrorKind, State, log_format};
 use crate::arbiter::now;
 use qlog::Lsn;
-use qlog::internal::{Follower as Log, catch_up, try_unconfirmed};
+use qlog::maintenance::{Follower as Log, catch_up, try_unconfirmed};
 use quorum_protocol::Instant;
 
 pub(super) struct Replica<S> {

@@ -14,16 +14,13 @@ use super::queue::{Queue, Task};
 use super::stopwatch::Call;
 use super::writer::{Claim, Writer};
 use super::{Error, ErrorKind, Leader, State, lock};
-use crate::arbiter::internal::{access_right, has_kept_disk_closed, name_successor};
 use crate::arbiter::{Arbiter, ArbiterEvent, Notice, now};
-use crate::internal::hand_over::Successor;
-use crate::internal::rehearsal::{Report, WaitingRehearsal};
-use crate::internal::threads;
-use qlog::internal::Ending;
+use crate::hand_over::Successor;
+use crate::process::threads;
+use crate::rehearsal::{Report, WaitingRehearsal};
+use qlog::maintenance::Ending;
 use quorum_protocol::arbitration::{Event, Stopped};
-use quorum_protocol::internal::outputs::TenancyOutput;
-use quorum_protocol::tenancy::internal::{Setup, pause_after, write_failed, write_succeeded};
-use quorum_protocol::tenancy::{Input, LogPlace, Phase, Tenancy};
+use quorum_protocol::tenancy::{Input, LogPlace, Output, Phase, Setup, Tenancy};
 use quorum_protocol::{Instant, Machine as _};
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Sender, channel};
@@ -254,9 +251,9 @@ impl<S> Term<'_, S> {
             Message::WriteFailed(error) => {
                 self.candidate.events.emit(Level::Warning, &error);
                 self.log_error = Some(error);
-                self.drive(|tenancy| write_failed(tenancy, now()));
+                self.drive(|tenancy| tenancy.write_failed(now()));
             }
-            Message::WriteSucceeded => write_succeeded(&mut self.tenancy),
+            Message::WriteSucceeded => self.tenancy.write_succeeded(),
             Message::WriterFailed(error) => self.give_up(error),
             Message::Resign(promise) => {
                 let resignation = self.resignation.get_or_insert_with(|| Resignation {
@@ -296,7 +293,7 @@ impl<S> Term<'_, S> {
             what,
             ArbiterEvent::Arbitration(Event::Stopped(Stopped::Released { .. }))
         );
-        if is_release && has_kept_disk_closed(&self.arbiter) {
+        if is_release && self.arbiter.has_kept_disk_closed() {
             let text = "the disk stays reserved, because an earlier leader may still have queued \
                 writes; the next node takes it as usual";
             self.candidate.events.emit(Level::Info, text);
@@ -329,7 +326,7 @@ impl<S> Term<'_, S> {
             return;
         }
         if let Some(node) = successor {
-            name_successor(&self.arbiter, node);
+            self.arbiter.name_successor(node);
         }
         let why = RequestedHandOver::reason(successor);
         self.candidate.events.emit(Level::Info, &why);
@@ -367,69 +364,69 @@ impl<S> Term<'_, S> {
     }
 
     fn drive(&mut self, act: impl FnOnce(&mut Tenancy)) {
-        self.tenancy.set_access_right(access_right(&self.arbiter));
+        self.tenancy.set_access_right(self.arbiter.access_right());
         act(&mut self.tenancy);
         while let Some(output) = self.tenancy.poll_output() {
-            self.execute(output.into());
+            self.execute(output);
         }
     }
 
-    fn execute(&mut self, output: TenancyOutput) {
+    fn execute(&mut self, output: Output) {
         let events = &self.candidate.events;
         match output {
-            TenancyOutput::Enter(Phase::Owning) => self.lead(),
-            TenancyOutput::Enter(phase) => self.end_leadership(phase),
-            TenancyOutput::ClaimLog => match self.arbiter.ownership() {
+            Output::Enter(Phase::Owning) => self.lead(),
+            Output::Enter(phase) => self.end_leadership(phase),
+            Output::ClaimLog => match self.arbiter.ownership() {
                 Some(ownership) => self.queue.push_task(Task::Claim(ownership)),
                 None => self.step(Input::LogFailed { fenced: true }),
             },
-            TenancyOutput::KeepLog => {
+            Output::KeepLog => {
                 if let Some(claim) = self.claim {
                     self.arbiter.record_log_claim(claim.incarnation);
                 }
             }
-            TenancyOutput::BlameLog => self.failure = self.log_error.take(),
-            TenancyOutput::Mark if !self.has_work_stopped() || self.failure.is_some() => {
+            Output::BlameLog => self.failure = self.log_error.take(),
+            Output::Mark if !self.has_work_stopped() || self.failure.is_some() => {
                 self.step(Input::NotMarked);
             }
-            TenancyOutput::Mark => {
+            Output::Mark => {
                 self.queue.push_task(match &self.requested {
                     Some(requested) => Task::Park(Ending::HandOver, requested.successor),
                     None => Task::Park(Ending::Resigned, None),
                 });
             }
-            TenancyOutput::Release => self.arbiter.release(),
-            TenancyOutput::Park => self.arbiter.park(),
-            TenancyOutput::TellStopped {
+            Output::Release => self.arbiter.release(),
+            Output::Park => self.arbiter.park(),
+            Output::ReportStopped {
                 why, handed_over, ..
             } => {
                 let is_clean = matches!(
                     why,
                     Stopped::Parked | Stopped::Withdrawn | Stopped::Released { confirmed: true }
                 ) || matches!(why, Stopped::Released { .. })
-                    && has_kept_disk_closed(&self.arbiter);
+                    && self.arbiter.has_kept_disk_closed();
                 if !is_clean && !handed_over {
                     self.failure.get_or_insert_with(|| Error::from_stop(&why));
                 }
             }
-            TenancyOutput::TellMarked { error: Some(error) } => events.emit(Level::Warning, error),
-            TenancyOutput::TellLogHangs | TenancyOutput::TellAllHangs => {
+            Output::ReportMarked { error: Some(error) } => events.emit(Level::Warning, error),
+            Output::ReportLogHangs | Output::ReportAllHangs => {
                 self.failure
                     .get_or_insert_with(|| Error::unavailable("the log does not respond"));
             }
             // The writer drops its log when a write fails, and at the next claim.
-            TenancyOutput::DropLog | TenancyOutput::TellMarked { error: None } => {}
+            Output::DropLog | Output::ReportMarked { error: None } => {}
             // The plan has no file system, command or watchdog.
-            TenancyOutput::Mount
-            | TenancyOutput::Unmount
-            | TenancyOutput::Detach
-            | TenancyOutput::TellUnmounted { .. }
-            | TenancyOutput::Start
-            | TenancyOutput::Stop
-            | TenancyOutput::Kill
-            | TenancyOutput::Fence
-            | TenancyOutput::KillKeeper
-            | TenancyOutput::DisarmWatchdog => {}
+            Output::Mount
+            | Output::Unmount
+            | Output::Detach
+            | Output::ReportUnmounted { .. }
+            | Output::Start
+            | Output::Stop
+            | Output::Kill
+            | Output::Fence
+            | Output::KillKeeper
+            | Output::DisarmWatchdog => {}
         }
     }
 
@@ -467,7 +464,7 @@ impl<S> Term<'_, S> {
     }
 
     fn finish(mut self) -> End {
-        let pause = pause_after(&self.tenancy, self.candidate.times());
+        let pause = self.tenancy.pause_after(self.candidate.times());
         let (failure, resignation) = (self.failure.take(), self.resignation.take());
         // The program may exit as soon as it has the result.
         drop(self);

@@ -1,7 +1,6 @@
 //! What an election's times mean for its program.
 
-use quorum_protocol::times::Times;
-use quorum_protocol::times::internal::{longest_pause, longest_takeover};
+use quorum_protocol::times::{Times, longest_pause, longest_takeover};
 use std::time::Duration;
 
 /// The consequences of an election's times.

@@ -18,18 +18,17 @@ use super::stopwatch::{Call, Timed};
 use super::term::Message;
 use super::{Error, ErrorKind, State};
 use crate::arbiter::Ownership;
-use crate::internal::hand_over::Successor;
-use crate::internal::read_back::{Outcome, ReadBack};
-use crate::internal::wall_clock::wall_ms_at;
+use crate::hand_over::Successor;
+use crate::host::wall_clock::wall_ms_at;
 use crate::log::{self, ParkError};
 use crate::lun::{Lun, LunStorage};
-use qlog::internal::{
-    Admission, StateReplay, checked_snapshot, confirm, force_checkpoint, term_of, test_write,
+use crate::read_back::{Outcome, ReadBack};
+use qlog::maintenance::{
+    Admission, End, Ending, StateReplay, checked_snapshot, confirm, force_checkpoint, record_end,
+    record_successor, term_of, test_write,
 };
-use qlog::internal::{End, Ending, record_end, record_successor};
 use qlog::{Cluster, Layout, Log, Lsn, StoreError};
-use quorum_protocol::tenancy::Input;
-use quorum_protocol::tenancy::internal::{Batch, Discontinuity};
+use quorum_protocol::tenancy::{Batch, Discontinuity, Input};
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};

@@ -14,17 +14,22 @@
 
 mod boot;
 pub(crate) mod clock;
+pub mod epoch_file;
+pub mod files;
 pub mod netlink;
 #[cfg(feature = "cluster")]
 pub mod node_files;
 pub mod panics;
+#[cfg(feature = "cluster")]
+pub mod partition_tool;
 pub mod places;
+pub mod presence;
 pub mod random;
 pub mod realtime;
+pub mod wall_clock;
 pub(crate) mod watchdog;
 
 pub use boot::{boot_id, firmware_uuid};
 pub use clock::now;
 pub use places::{confined_runtime_dir, host_files, runtime_dir, state_dir};
-pub use watchdog::calls as watchdog_calls;
-pub use watchdog::{WatchdogError, WatchdogOptions};
+pub use watchdog::{WatchdogError, WatchdogOptions, calls as watchdog_calls};

@@ -13,7 +13,8 @@
 //! disturb the first one to find out that it is alive. They share their state directory too,
 //! except for `qctl-arbitrate@.service`.
 
-use scsi::internal::places::{self, Environment, User, dir_from_variable};
+use scsi::host::places;
+use scsi::host::places::{Environment, User, dir_from_variable};
 use std::path::PathBuf;
 
 /// The state directory of `qctl-arbitrate@.service`, whose dynamic user owns it.

@@ -22,7 +22,7 @@ use nix::errno::Errno;
 use nix::sys::mman::{MlockAllFlags, mlockall};
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit, setrlimit};
 use nix::time::ClockId;
-use scsi::internal::places::has_capability;
+use scsi::host::places::has_capability;
 use std::cell::Cell;
 use std::hint::black_box;
 use std::os::unix::fs::MetadataExt;

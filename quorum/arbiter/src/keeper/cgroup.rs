@@ -6,7 +6,7 @@
 
 use nix::unistd::Pid;
 use quorum_host::mounts::Table;
-use scsi::internal::files::create_dirs;
+use scsi::host::files::create_dirs;
 use std::fs::{File, OpenOptions, create_dir, read_dir, read_to_string, remove_dir};
 use std::io;
 use std::path::{Path, PathBuf};

@@ -50,7 +50,7 @@ impl Deadline {
 
     /// Keeps the deadline out of swap until this process exits.
     pub fn lock_in_memory(&self) -> nix::Result<()> {
-        crate::internal::memory::lock_first_page(&self.0)
+        crate::process::memory::lock_first_page(&self.0)
     }
 
     /// Duplicates the descriptor for a child process.

@@ -11,7 +11,7 @@
 
 use super::cgroup::Cgroup;
 use super::processes::{ThreadState, descendants, thread_states, walk};
-use crate::internal::descriptors::make_room;
+use crate::process::descriptors::make_room;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::BTreeSet;

@@ -33,7 +33,7 @@ use super::shared_timer;
 use super::terminal::Terminal;
 use crate::host::now;
 use crate::host::realtime::make_thread_preferred;
-use crate::internal::{descriptors, memory, oom, process_name};
+use crate::process::{descriptors, memory, oom, process_name};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal, killpg};

@@ -28,7 +28,7 @@
 mod cgroup;
 pub mod deadline;
 pub mod family;
-pub(crate) mod guard;
+pub mod guard;
 mod job_transfer;
 mod keep;
 mod kept;
@@ -38,12 +38,11 @@ mod processes;
 pub mod shared_timer;
 mod spawned;
 pub mod task;
-pub(crate) mod template;
+pub mod template;
 mod terminal;
 
 pub use cgroup::Cgroup;
-pub use family::Family;
-pub use family::Freezing;
+pub use family::{Family, Freezing};
 pub use keep::{DeadlineAction, KeeperArgs, keep};
 pub use kept::{CommandUpdate, Job, SupervisedCommand};
 pub use message::{DEADLINE_EXPIRED_ERRNO, Report};
@@ -52,8 +51,6 @@ pub use pre_exec::{
 };
 pub use processes::{Process, children, descendants};
 pub use spawned::SpawnedChild;
-
-crate::compat::aliases!(keeper);
 
 /// The hidden first argument that makes a program run as a keeper.
 pub const ROLE: &str = "keep-command";

@@ -19,8 +19,6 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::OnceLock;
 
-crate::compat::aliases!(keeper::pre_exec);
-
 /// Makes the kernel kill the child when the spawning thread exits for any reason. Spawn the child
 /// from a thread that lives long enough, such as the main thread.
 pub fn die_with_parent(child: &mut Command) {
@@ -143,7 +141,7 @@ pub(crate) fn restore_file_limit(child: &mut Command) {
 pub(crate) fn set_oom_adjustment(child: &mut Command, adjustment: &'static str) {
     let adjust = move || {
         let file = open(
-            crate::internal::oom::OWN_FILE,
+            crate::process::oom::OWN_FILE,
             OFlag::O_WRONLY,
             Mode::empty(),
         );

@@ -7,7 +7,7 @@
 
 use super::pre_exec::restore_file_limit;
 use super::processes::{children, descendants};
-use crate::internal::oom::spawn_unprotected;
+use crate::process::oom::spawn_unprotected;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};

@@ -20,7 +20,7 @@ use super::kept::{Job, keeper_command, new_channel};
 use super::pre_exec::{fork_sibling, pass_descriptors, take_inherited_fd};
 use super::spawned::SpawnedChild;
 use crate::host::realtime::{lock_memory, make_thread_preferred};
-use crate::internal::threads;
+use crate::process::threads;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, killpg};
 use nix::sys::socket::{MsgFlags, recv};

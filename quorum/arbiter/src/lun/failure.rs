@@ -1,7 +1,7 @@
 //! Why a command has failed, and what that allows the caller to conclude.
 
 use scsi::device::{Completion, DeviceError};
-use scsi::internal::transient::Transient;
+use scsi::procedures::transient::Transient;
 use scsi::reservation::Unsent;
 use scsi::wire::sense::key;
 use scsi::wire::status::Status;

@@ -7,7 +7,7 @@
 use super::failure::{Cause, Failure};
 use super::path::LunPath;
 use scsi::device::Data;
-use scsi::disk::internal::doubt_identity;
+use scsi::disk::doubt_identity;
 use scsi::wire::cdb::Command;
 use scsi::wire::vpd::{DEVICE_IDENTIFICATION, DeviceIdentification};
 use std::time::Duration;

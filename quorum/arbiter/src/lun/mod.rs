@@ -39,7 +39,7 @@
 mod attention;
 mod failure;
 mod identity;
-pub mod internal;
+mod on_disk;
 mod pace;
 mod path;
 mod paths;
@@ -53,8 +53,7 @@ use pace::TransferSizer;
 use paths::LunPaths;
 use quorum_protocol::arbitration::PathId;
 use scsi::device::{Companion, Data, Device};
-use scsi::disk::internal::adapter_transfer_bytes;
-use scsi::disk::{AccessMethod, Disk};
+use scsi::disk::{AccessMethod, Disk, adapter_transfer_bytes};
 use scsi::wire::capacity::{ALLOCATION_LENGTH_16, Capacity16};
 use scsi::wire::cdb::{Access, BlockRange, Cdb, Command};
 use std::io;
@@ -65,14 +64,14 @@ use std::time::{Duration, Instant};
 use storage::AccessRight;
 
 /// Maximum size of one write, unless the host adapter states less or the unit refuses it.
-const TRANSFER_BYTES_MAX: usize = 256 << 10;
+pub const TRANSFER_BYTES_MAX: usize = 256 << 10;
 
 /// The smallest transfer limit that a log can work with: one of its own blocks.
 const TRANSFER_BYTES_MIN: usize = 4096;
 
 /// Maximum size of one read. If the unit or host adapter has a smaller limit, it is found by trial
 /// and error, since a rejected read changes nothing.
-const READ_BYTES_MAX: usize = 4 << 20;
+pub const READ_BYTES_MAX: usize = 4 << 20;
 
 /// The size of the first transfers to a hosted disk, whose link may be slow.
 const HOSTED_FIRST_TRANSFER_BYTES: usize = 32 << 10;
@@ -164,7 +163,7 @@ impl Lun {
     /// Returns `Unsupported`, with the reason, if the disk cannot hold a log. Also fails if no path
     /// reports the unit's size.
     pub fn on_disk(disk: &mut Disk, timeout: Duration) -> io::Result<Self> {
-        internal::on_disk(disk, timeout, None)
+        Self::on_any_disk(disk, timeout, None)
     }
 
     /// Like [`Self::on_disk`], but on a single path, without which the log cannot be used.

@@ -7,11 +7,10 @@
 use super::failure::{Cause, Failure};
 use super::{ATTENTIONS_MAX, READ_CAPACITY, attention, lock};
 use crate::arbiter::LogPaths;
-use quorum_protocol::arbitration::PathId;
-use quorum_protocol::arbitration::internal::PathReport;
+use quorum_protocol::arbitration::{PathId, PathReport};
 use scsi::device::{Companion, Completion, Data, Device, DeviceError, ResetError};
-use scsi::internal::busy;
-use scsi::internal::transient::Transient;
+use scsi::procedures::busy;
+use scsi::procedures::transient::Transient;
 use scsi::reservation::{ResetScope, Unsent};
 use scsi::wire::capacity::ALLOCATION_LENGTH_16;
 use scsi::wire::cdb::{Cdb, Command};

@@ -16,20 +16,9 @@ mod episodes;
 mod ledger;
 mod outbox;
 
+pub use episodes::{Cause, Episodes, Notice, Record, Step, Symptom};
 pub use ledger::{Condition, Ledger};
 pub use outbox::{Failure, Loss, Outbox};
-
-/// Items for this project's own crates, which can change in any release.
-pub mod internal {
-    pub use super::episodes::{Cause, Episodes, Notice, Record, Step, Symptom};
-    use super::{Alarms, Instant, Observation, RANK_DELAY};
-
-    /// Returns when the delay of each waiting announcement ends, unless `seen` changes.
-    pub fn due_times(alarms: &Alarms, seen: &Observation) -> impl Iterator<Item = Instant> {
-        let (pending, head_start) = (alarms.pending.values(), RANK_DELAY * alarms.rank(seen));
-        pending.map(move |(next, since)| alarms.due_at(*next, *since) + head_start)
-    }
-}
 
 use crate::Instant;
 use crate::ids::NodeNumber;
@@ -277,5 +266,13 @@ impl Alarms {
             .iter()
             .map(|peer| u32::from(order(*peer) < order(self.me)))
             .sum()
+    }
+}
+
+impl Alarms {
+    /// Returns when the delay of each waiting announcement ends, unless `seen` changes.
+    pub fn due_times(&self, seen: &Observation) -> impl Iterator<Item = Instant> {
+        let (pending, head_start) = (self.pending.values(), RANK_DELAY * self.rank(seen));
+        pending.map(move |(next, since)| self.due_at(*next, *since) + head_start)
     }
 }

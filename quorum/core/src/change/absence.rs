@@ -8,9 +8,6 @@ use crate::views::Views;
 impl Validator<'_> {
     pub(super) fn check_disk_access(&self, after: &Views) -> Validated<()> {
         let before = self.views();
-        if after.cluster.promise_s != before.cluster.promise_s {
-            after.cluster.require_level(Level::THREE, "promise_s")?;
-        }
         if after.cluster.accepts_no_barrier && !before.cluster.accepts_no_barrier {
             after
                 .cluster
@@ -21,7 +18,6 @@ impl Validator<'_> {
             if before.nodes.get(name).is_some_and(|old| !old.has_disk) {
                 continue;
             }
-            after.cluster.require_level(Level::THREE, "disk=no")?;
             let text = if after.nodes.values().all(|one| !one.has_disk || one.evicted) {
                 format!(
                     "{name} is the last node with the quorum disk. First run: qctl node set OTHER \

@@ -4,7 +4,7 @@
 
 use super::validator::refuse;
 use super::{Verb, code};
-use crate::copies::internal::unaccepted_async_loss;
+use crate::copies::unaccepted_async_loss;
 use crate::database::Refusal;
 use crate::views::Views;
 

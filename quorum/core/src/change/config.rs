@@ -3,7 +3,6 @@
 use super::code;
 use super::validator::{Validated, Validator, refuse};
 use crate::database::{Database, Key, Refusal, Value};
-use crate::level::Level;
 use crate::views::{Field, FieldWriter, form_of};
 
 impl Validator<'_> {
@@ -41,7 +40,6 @@ impl Validator<'_> {
         expected: Option<&str>,
         value: Option<&str>,
     ) -> Validated {
-        (self.views().cluster).require_level(Level::FIVE, "compare-and-set")?;
         let parsed = parse_key(key)?;
         if !Key::is_application_change(parsed.as_str()) {
             return Err(refuse(

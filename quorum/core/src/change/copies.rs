@@ -4,7 +4,6 @@
 use super::code;
 use super::moves::{group_key, release_to};
 use super::validator::{Validated, Validator, format_name_list, refuse};
-use crate::copies::internal::is_recorded;
 use crate::copies::{Question, parse_marks};
 use crate::database::Effect;
 use crate::kinds::TypeFacts;
@@ -56,8 +55,6 @@ impl Validator<'_> {
         if marks.is_empty() {
             edit.delete(group_key(group, "marks"));
         } else {
-            let cluster = &self.views().cluster;
-            cluster.require_level(Level::THREE, "a mark")?;
             edit.set(group_key(group, "marks"), marks.to_vec());
         }
         write_quorum(&mut edit, group, quorum);
@@ -108,8 +105,6 @@ impl Validator<'_> {
         yes: bool,
         at_ms: u64,
     ) -> Validated {
-        let cluster = &self.views().cluster;
-        cluster.require_level(Level::THREE, "group restore")?;
         let group = self.group_with_copy_on(name, node)?;
         let refused = |text: String| Err(refuse(code::REFUSED, text));
         if group.assignment.is_some() && group.failed.is_none() {
@@ -141,8 +136,6 @@ impl Validator<'_> {
         yes: bool,
         at_ms: u64,
     ) -> Validated {
-        let cluster = &self.views().cluster;
-        cluster.require_level(Level::THREE, "group refill")?;
         let group = self.group_with_copy_on(name, node)?;
         let refused = |text: String| Err(refuse(code::REFUSED, text));
         let record = group.copies.as_ref();
@@ -214,7 +207,7 @@ impl Validator<'_> {
         let mut edit = Edit::new(&started);
         // A restore also gives up the copies that have never been current.
         let is_unrecorded = |name: &&String| {
-            group.has_copy_on(name) && !group.copies.iter().any(|one| is_recorded(one, name))
+            group.has_copy_on(name) && !group.copies.iter().any(|one| one.is_recorded(name))
         };
         let nodes = self.views().nodes.keys();
         let given_up: Vec<String> = nodes.filter(is_unrecorded).cloned().collect();
@@ -262,10 +255,8 @@ impl Validator<'_> {
         edit.set(group_key(group, "current"), current.to_vec());
         edit.set(group_key(group, "current_at"), self.position.to_string());
         let cluster = &self.views().cluster;
-        if group.copies.is_none() && cluster.has_level(Level::THREE) {
+        if group.copies.is_none() {
             edit.set(group_key(group, "first_level"), i64::from(cluster.level));
-        }
-        if group.copies.is_none() && cluster.has_level(Level::FOUR) {
             edit.set(group_key(group, "first_at"), self.position.to_string());
         }
         let recovered_ms = cluster.disk_since.recovered_ms;
@@ -401,7 +392,6 @@ fn check_modes(before: Option<&Group>, group: &Group, views: &Views) -> Validate
     if let Some(leader) =
         leader.filter(|_| before.is_none_or(|one| one.standby_of != group.standby_of))
     {
-        views.cluster.require_level(Level::THREE, "standby_of")?;
         let found = views.groups.get(leader).filter(|_| leader != name);
         if found.is_none_or(|one| one.replicated().next().is_none()) {
             return refused(format!(
@@ -415,9 +405,6 @@ fn check_modes(before: Option<&Group>, group: &Group, views: &Views) -> Validate
     if *modes == Replication::default() || before.is_some_and(is_same) {
         return Ok(());
     }
-    views
-        .cluster
-        .require_level(Level::THREE, "strict, acks or async")?;
     let kinds: Vec<_> = group
         .replicated()
         .map(|one| TypeFacts::of(&one.kind))

@@ -19,9 +19,6 @@ impl Update {
 
 impl Validator<'_> {
     pub(super) fn record_data_disks(&self, update: &[u8]) -> Validated {
-        self.views()
-            .cluster
-            .require_level(Level::FOUR, "a record of data disks")?;
         let update =
             minicbor::decode(update).map_err(|why| refuse(code::USAGE, why.to_string()))?;
         self.update_data_disks(&update)
@@ -103,7 +100,7 @@ impl Validator<'_> {
         after: &Views,
     ) -> Vec<Effect> {
         let is_restored = matches!(verb, Verb::RenameGroup { .. } | Verb::ImportConfig { .. });
-        if is_restored || !after.cluster.has_level(Level::FOUR) {
+        if is_restored {
             return Vec::new();
         }
         let has_disks = |views: &Views, name: &str| {

@@ -4,24 +4,12 @@ use super::moves::group_key;
 use super::validator::{Validated, Validator, format_name_list, refuse};
 use super::{Verb, code};
 use crate::database::{Effect, Refusal};
-use crate::level::Level;
 use crate::views::{Group, Instances, Views};
 use std::collections::BTreeSet;
 
 /// Returns what is wrong with the group's requirements and priority.
 pub(super) fn check_settings(views: &Views, group: &Group) -> Vec<Refusal> {
     let mut problems = Vec::new();
-    for (setting, is_set) in [
-        ("needs", !group.needs.is_empty()),
-        ("needs_here", !group.needs_here.is_empty()),
-        ("restart_with", !group.restart_with.is_empty()),
-        ("priority", group.priority != 0),
-    ] {
-        if is_set {
-            let feature = format!("the setting {setting:?}");
-            problems.extend(views.cluster.require_level(Level::THREE, &feature).err());
-        }
-    }
     let name = &group.name;
     let existing = |other: &String| views.configured_group(other).filter(|one| !one.deleting);
     for other in group.needs_here.iter().filter_map(existing) {
@@ -130,9 +118,6 @@ impl Validator<'_> {
     }
 
     pub(super) fn stop_with_dependents(&self, name: &str) -> Validated {
-        self.views()
-            .cluster
-            .require_level(Level::THREE, "group stop --all")?;
         if let Some(parent) = self.group(name)?.parent() {
             let text = format!("--all applies to a whole group: qctl group stop {parent} --all");
             return Err(refuse(code::USAGE, text));
@@ -149,9 +134,6 @@ impl Validator<'_> {
     }
 
     pub(super) fn record_shutdown(&self, name: &str) -> Validated {
-        self.views()
-            .cluster
-            .require_level(Level::THREE, "stopping a needed group")?;
         self.stop_group(name)
     }
 

@@ -8,7 +8,6 @@ use super::code;
 use super::validator::{Validated, Validator, refuse};
 use crate::database::{Database, Effect};
 use crate::ids::DiskSince;
-use crate::level::Level;
 use crate::views::{DISK_KEYS, DiskPlace, DiskSet, Edit, form_of, key};
 
 impl Validator<'_> {
@@ -28,7 +27,6 @@ impl Validator<'_> {
             && !named.into_iter().any(DiskPlace::is_hosted)
         {
             // An older program decides only at its start whether it hosts a disk.
-            cluster.require_level(Level::THREE, "a move to hosted disks")?;
         }
         let mut edit = self.edit();
         let mut set = match &cluster.disks {

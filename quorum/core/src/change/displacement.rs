@@ -4,14 +4,10 @@
 
 use super::moves::group_key;
 use super::validator::{Validated, Validator};
-use crate::level::Level;
 use crate::placement::reserve_for_moves;
 
 impl Validator<'_> {
     pub(super) fn move_displacing(&self, name: &str, to: Option<&str>) -> Validated {
-        self.views()
-            .cluster
-            .require_level(Level::THREE, "--displace")?;
         let refusal = match self.move_group(name, to) {
             Ok(effects) => return Ok(effects),
             Err(refusal) => refusal,
@@ -30,9 +26,6 @@ impl Validator<'_> {
     }
 
     pub(super) fn pause_displacing(&self, name: &str) -> Validated {
-        self.views()
-            .cluster
-            .require_level(Level::THREE, "--displace")?;
         let mut effects = self.pause(name, false)?;
         let groups = self.groups_on(name).filter(|group| group.target.is_none());
         let mut edit = self.edit();

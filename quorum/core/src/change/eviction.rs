@@ -7,7 +7,6 @@ use super::moves::group_key;
 use super::validator::{Validated, Validator, format_name_list, refuse};
 use super::{Verb, code};
 use crate::database::{Effect, Key, Value};
-use crate::level::Level;
 use crate::views::{Edit, FieldWriter, Group, Instances, ReferenceTarget, form_of, key};
 
 /// Returns the group's setting `only`, if an eviction has left it a single node and no operator has
@@ -81,9 +80,7 @@ impl Validator<'_> {
             let is_one_of_two = group.only.len() == 2 && group.only.iter().any(|one| one == name);
             if is_one_of_two && group.instances != Some(Instances::All) {
                 narrowed.push(group.name.clone());
-                if views.cluster.has_level(Level::SIX) {
-                    edit.set(group_key(group, "narrowed"), true);
-                }
+                edit.set(group_key(group, "narrowed"), true);
             }
         }
         for kind in views.types.values() {

@@ -5,16 +5,9 @@ use super::validator::{Validated, Validator, refuse};
 use crate::database::Value;
 use crate::followed::Update;
 use crate::ids::Position;
-use crate::level::Level;
 use crate::views::{FILES_BYTES_MAX, Resource, key, one_line};
 
 impl Validator<'_> {
-    /// Stores files whatever their assignment, as nodes request below level 4.
-    pub(super) fn keep_files(&self, group: &str, name: &str, files: &[u8]) -> Validated {
-        let (_, resource) = self.resource(group, name)?;
-        self.update_files(group, resource, Update::Files(files.to_vec()))
-    }
-
     /// Applies an update from the group's current assignment, even during a hold.
     pub(super) fn record_files(
         &self,
@@ -23,8 +16,6 @@ impl Validator<'_> {
         assignment: Position,
         update: &[u8],
     ) -> Validated {
-        let cluster = &self.views().cluster;
-        cluster.require_level(Level::FOUR, "a record of followed files")?;
         let view = self.group(group)?;
         if view.assignment.as_ref().map(|one| one.at) != Some(assignment) {
             let text = format!("{group} no longer runs under the assignment {assignment}");

@@ -5,7 +5,6 @@ use super::moves::release_to;
 use super::validator::{Validated, Validator, refuse};
 use super::{Verb, code};
 use crate::foreign_guests::{Record, Sighting, Update, describe_missing, missing_from};
-use crate::level::Level;
 use crate::placement::State;
 use crate::views::Group;
 use crate::wire;
@@ -21,9 +20,6 @@ impl Update {
 
 impl Validator<'_> {
     pub(super) fn record_foreign_guest(&self, name: &str, update: &[u8]) -> Validated {
-        self.views()
-            .cluster
-            .require_level(Level::FOUR, "a record of a guest")?;
         let update: Update =
             minicbor::decode(update).map_err(|why| refuse(code::USAGE, why.to_string()))?;
         let mut record = Record::of(self.group(name)?);
@@ -82,9 +78,6 @@ impl Validator<'_> {
 
     /// Starts the group on the node of its foreign guest, and lets it take that process over.
     pub(super) fn adopt_guest(&self, name: &str, yes: bool) -> Validated {
-        self.views()
-            .cluster
-            .require_level(Level::FOUR, "group adopt")?;
         let group = self.changeable_group(name)?;
         let node = self.node_for_adoption(group, yes).map_err(|why| {
             refuse(

@@ -4,14 +4,10 @@ use super::code;
 use super::validator::{Validated, Validator, check_new_name, refuse};
 use crate::database::Value;
 use crate::history;
-use crate::level::Level;
 use crate::views::key;
 
 impl Validator<'_> {
     pub(super) fn rename_group(&self, old: &str, new: &str) -> Validated {
-        self.views()
-            .cluster
-            .require_level(Level::THREE, "group rename")?;
         let group = self.changeable_group(old)?;
         check_new_name("group", new)?;
         if old == new {

@@ -4,9 +4,8 @@ use super::code;
 use super::moves::{group_key, release_to};
 use super::validator::{Validated, Validator, refuse};
 use crate::database::Effect;
-use crate::guest::{LEVEL_3_PARAMETERS, NETWORK};
+use crate::guest::NETWORK;
 use crate::kinds::TypeFacts;
-use crate::level::Level;
 use crate::migration::Stage;
 use crate::views::{Edit, Group, Views, key};
 
@@ -80,13 +79,6 @@ impl Validator<'_> {
             let (Effect::Set(key, _) | Effect::Delete(key)) = effect;
             let is_set = matches!(effect, Effect::Set(..));
             match key.names().collect::<Vec<_>>()[..] {
-                [
-                    "groups" | "nodes",
-                    _,
-                    field @ ("memory" | "processors" | "with"),
-                ] if is_set => {
-                    self.require_guest_support(&format!("the setting {field}"))?;
-                }
                 ["groups", _, "resources", _, "files" | "unstored"] => {}
                 ["groups", group, "resources", resource, ref rest @ ..] => {
                     self.check_not_migrating(group)?;
@@ -123,7 +115,6 @@ impl Validator<'_> {
         let Some(new) = new.filter(|new| TypeFacts::of(&new.kind).is_guest()) else {
             return Ok(());
         };
-        self.require_guest_support("guests")?;
         let Some(guest) = new.parameters.get("name") else {
             return Ok(());
         };
@@ -148,13 +139,10 @@ impl Validator<'_> {
         resource: &str,
         name: &str,
     ) -> Validated<()> {
-        let guests = after.groups.get(group).into_iter().flat_map(Group::guests);
-        let mut guests = guests.filter(|_| LEVEL_3_PARAMETERS.contains(&name));
+        let mut guests = after.groups.get(group).into_iter().flat_map(Group::guests);
         let Some(guest) = guests.find(|one| one.name == resource) else {
             return Ok(());
         };
-        let feature = format!("the guest parameter {name}");
-        after.cluster.require_level(Level::THREE, &feature)?;
         let network = guest.parameters.get(name).filter(|_| name == NETWORK);
         match network.filter(|network| !after.networks.contains_key(*network)) {
             Some(network) => Err(self.missing_object_refusal("network", "networks", network)),
@@ -166,10 +154,7 @@ impl Validator<'_> {
     /// storage rules.
     pub(super) fn mark_new_guests(&self, effects: &[Effect]) -> Vec<Effect> {
         let mut edit = self.edit();
-        // Older versions of qctl would not make the reservations that the current storage rules
-        // require.
-        let has_level = self.views().cluster.has_level(Level::THREE);
-        for effect in effects.iter().filter(|_| has_level) {
+        for effect in effects {
             if let Effect::Set(set, kind) = effect
                 && kind
                     .text()
@@ -181,16 +166,5 @@ impl Validator<'_> {
             }
         }
         edit.into_effects()
-    }
-
-    fn require_guest_support(&self, what: &str) -> Validated<()> {
-        let mut nodes = self.seen.nodes.iter();
-        match nodes.find(|(_, seen)| seen.member && seen.predates_guests) {
-            Some((node, _)) => {
-                let text = format!("qctl on {node} does not support {what}: upgrade it first");
-                Err(refuse(code::REFUSED, text))
-            }
-            None => Ok(()),
-        }
     }
 }

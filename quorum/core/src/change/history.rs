@@ -5,7 +5,6 @@ use super::validator::{Validated, Validator, refuse};
 use crate::database::Value;
 use crate::history::loss_causes::{self, LossCause};
 use crate::history::{BYTES_MAX, Ledger, ROOT, Update};
-use crate::level::Level;
 use crate::views::key;
 use std::collections::{BTreeMap, BinaryHeap};
 
@@ -14,8 +13,6 @@ const SLACK_BYTES: usize = 8 * 1024;
 
 impl Validator<'_> {
     pub(super) fn record_loss_cause(&self, node: &str, at_ms: u64, cause: &str) -> Validated {
-        let cluster = &self.views().cluster;
-        cluster.require_level(Level::SIX, "the cause of a loss")?;
         let unknown = || refuse(code::USAGE, format!("unknown cause {cause:?}"));
         let cause = LossCause::named(cause).ok_or_else(unknown)?;
         let mut edit = self.edit();
@@ -29,7 +26,6 @@ impl Validator<'_> {
 
     pub(super) fn record_history(&self, updates: &[(String, Update)]) -> Validated {
         let views = self.views();
-        views.cluster.require_level(Level::THREE, "the history")?;
         let reopen = |group: &str| Ledger::reopen(self.database, group);
         let mut changed: BTreeMap<&str, Ledger> = BTreeMap::new();
         for (group, update) in updates {

@@ -3,7 +3,6 @@
 use super::code;
 use super::validator::{Validated, Validator, refuse};
 use crate::database::Effect;
-use crate::level::Level;
 use crate::views::{Cluster, hold};
 use std::time::Duration;
 
@@ -18,8 +17,6 @@ impl Validator<'_> {
 
     /// Holds the cluster for a duration, which each repeat of the request begins anew.
     pub(super) fn hold_cluster_for(&self, for_ms: u64, at_ms: u64) -> Validated {
-        let cluster = &self.views().cluster;
-        cluster.require_level(Level::SIX, "a hold that ignores the wall clocks")?;
         let left = Duration::from_millis(for_ms);
         if left.is_zero() || left > Cluster::HOLD_MAX {
             let text = "a hold must last between a millisecond and 7 days";

@@ -8,7 +8,6 @@
 use super::validator::Validator;
 use crate::database::{Database, Effect, Value};
 use crate::health_check::is_check_setting;
-use crate::level::Level;
 use crate::views::{copied_values, key};
 use std::collections::BTreeMap;
 
@@ -28,10 +27,6 @@ impl Validator<'_> {
     /// Returns the effects that bring such settings from the parents in `after` to their instances.
     pub(super) fn pass_settings_to_instances(&self, after: &Database) -> Vec<Effect> {
         let views = after.views();
-        // An older node would let a mistyped check fail, which would stop all instances at once.
-        if !views.cluster.has_level(Level::FOUR) {
-            return Vec::new();
-        }
         let mut effects = Vec::new();
         for parent in views.parents.changed_since(&self.views().parents) {
             let wanted = BTreeMap::from_iter(copied_values(after, parent));

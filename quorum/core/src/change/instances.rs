@@ -6,7 +6,6 @@ use super::{Change, Verb, code};
 use crate::database::{Database, Key};
 use crate::history;
 use crate::kinds::TypeFacts;
-use crate::level::Level;
 use crate::views::{
     Edit, FieldWriter, Group, Instances, NAME_BYTES_MAX, Resource, Views, copied_values, fields_of,
     instance_name, key, split_instance_name,
@@ -238,18 +237,12 @@ pub(super) fn check_group(views: &Views, group: &Group) -> Validated<()> {
             "{name} can have drain=keep only with instances=all"
         ));
     }
-    if group.update.settle_s.is_some() {
-        views.cluster.require_level(Level::FOUR, "settle_s")?;
-        if group.instances.is_none() {
-            return invalid(format!("{name} can have settle_s only with instances"));
-        }
+    if group.update.settle_s.is_some() && group.instances.is_none() {
+        return invalid(format!("{name} can have settle_s only with instances"));
     }
     if group.instances.is_none() {
         return Ok(());
     }
-    views
-        .cluster
-        .require_level(Level::THREE, "a group with instances")?;
     if !group.with.is_empty() || group.standby_of.is_some() {
         return invalid(format!(
             "{name} has instances, so it cannot follow one group: remove with and standby_of"

@@ -55,6 +55,8 @@ mod volumes;
 mod watchdog;
 
 pub use configure::{Revision, configured, digest, is_configuration};
+pub use eviction::narrowed_setting;
+pub use nodes::ADMISSION_REASON;
 pub use resources::COMMAND_PARAMETERS;
 pub use verb::{NewResource, Setting, Verb};
 
@@ -67,8 +69,6 @@ use minicbor::{Decode, Encode};
 use problems::{Scope, find_problems};
 use std::collections::BTreeSet;
 use validator::{Validator, refuse};
-
-crate::compat::aliases!(change);
 
 /// The exit codes of refusals.
 pub mod code {
@@ -105,22 +105,6 @@ pub enum DecodeChangeError {
     /// The input is corrupt or was written by another version.
     #[error("this node cannot parse the request ({0}); if it runs an older qctl, upgrade it")]
     Form(String),
-}
-
-impl Facts<'_> {
-    /// Validates a change that would be logged at `position`, and returns its effects on the newest
-    /// database.
-    ///
-    /// # Errors
-    /// A refusal, which is a normal reply to the requester.
-    pub fn validate(
-        &self,
-        change: &Change,
-        newest: &Database,
-        position: Position,
-    ) -> Result<Vec<Effect>, Refusal> {
-        change.validate_against(newest, self, position, crate::views::NODES_MAX)
-    }
 }
 
 impl Change {
@@ -172,7 +156,7 @@ impl Change {
 
     /// Returns the groups whose observed state [`Self::validate`] needs.
     #[must_use]
-    pub fn groups_to_observe(&self, views: &Views) -> BTreeSet<String> {
+    pub(crate) fn groups_to_observe(&self, views: &Views) -> BTreeSet<String> {
         if let Verb::MoveGroup { group, .. }
         | Verb::MoveDisplacing { group, .. }
         | Verb::ReleaseGroup { group, .. }
@@ -208,10 +192,28 @@ impl Change {
             .collect()
     }
 
-    pub(crate) fn validate_against(
+    /// Validates the change and returns its effects on the newest database. There are no effects if
+    /// nothing needs to change. `position` is where the transaction would go in the log.
+    ///
+    /// # Errors
+    /// A refusal, which is a normal reply to the requester.
+    pub fn validate(
         &self,
         newest: &Database,
-        seen: &Facts<'_>,
+        seen: &Facts,
+        position: Position,
+    ) -> Result<Vec<Effect>, Refusal> {
+        self.validate_with_node_limit(newest, seen, position, crate::views::NODES_MAX)
+    }
+
+    /// Like [`Self::validate`], with another maximum number of nodes.
+    ///
+    /// # Errors
+    /// See there.
+    pub fn validate_with_node_limit(
+        &self,
+        newest: &Database,
+        seen: &Facts,
         position: Position,
         node_limit: usize,
     ) -> Result<Vec<Effect>, Refusal> {
@@ -247,10 +249,6 @@ impl Change {
         newest.check_new_logs(&after)?;
         validator.check_room_for_copies(&after)?;
         validator.check_disk_access(after.views())?;
-        if let Some(setting) = after.views().cluster.patience.first_setting() {
-            let cluster = &after.views().cluster;
-            cluster.require_level(crate::level::Level::FOUR, setting)?;
-        }
         validator.check_power_changes(after.views())?;
         // `RecordGuest` reports a fact, so it must not wait for a migration to finish.
         if !matches!(self.verb, Verb::RecordGuest { .. }) {

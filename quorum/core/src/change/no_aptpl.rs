@@ -4,7 +4,6 @@
 
 use super::code;
 use super::validator::{Validated, Validator, refuse};
-use crate::level::Level;
 use crate::views::key;
 
 /// Maximum length of a world-wide name, in bytes.
@@ -14,7 +13,6 @@ impl Validator<'_> {
     pub(super) fn accept_no_aptpl(&self, wwid: &str) -> Validated {
         let cluster = &self.views().cluster;
         // An older program would never take such a disk, so it could not replace a dead owner.
-        cluster.require_level(Level::FOUR, "--accept-no-aptpl")?;
         if wwid.is_empty() || wwid.len() > WWID_BYTES_MAX {
             let text = "the disk's world-wide name is not valid. qctl disk list shows it";
             return Err(refuse(code::USAGE, text));

@@ -6,6 +6,7 @@ use super::validator::{
 };
 use super::{Setting, code};
 use crate::ids::NodeNumber;
+use crate::level::FINGERPRINT_PREFIX;
 use crate::level::Level;
 use crate::placement::{Obstacle, can_own, may_run};
 use crate::views::{Edit, Group, Subset, fields_of, key};
@@ -32,7 +33,10 @@ impl Validator<'_> {
         ] {
             self.set_parsed(&mut edit, &["cluster", field], value)?;
         }
-        edit.set(key(&["cluster", "level"]), 1);
+        edit.set(
+            key(&["cluster", "level"]),
+            i64::from(Level::OLDEST.number()),
+        );
         self.write_node(&mut edit, node, NodeNumber(1), fingerprint, addresses)?;
         Ok(edit.into_effects())
     }
@@ -64,8 +68,8 @@ impl Validator<'_> {
     ) -> Validated<()> {
         check_new_name("node", node)?;
         edit.set(key(&["nodes", node, "number"]), i64::from(number.0));
-        let level = Level::new(self.views().cluster.level);
-        self.write_fingerprint(edit, level, node, fingerprint)?;
+        let stored = format!("{FINGERPRINT_PREFIX}{fingerprint}");
+        self.set_parsed(edit, &["nodes", node, "fingerprint"], &stored)?;
         self.mark_former_disk_lost(edit, node, fingerprint);
         self.set_parsed(edit, &["nodes", node, "addresses"], &addresses.join(","))
     }
@@ -115,9 +119,6 @@ impl Validator<'_> {
         addresses: &[String],
     ) -> Validated {
         let views = self.views();
-        views
-            .cluster
-            .require_level(Level::SIX, "a new key for a node")?;
         let old = views.nodes.get(name);
         let Some(old) = old.filter(|old| old.fingerprint.as_deref() == Some(former)) else {
             return self.admit_node(name, fingerprint, addresses, false);
@@ -297,7 +298,7 @@ impl Validator<'_> {
         edit.set(key(&["nodes", name, "leaving"]), true);
         // Record the incarnation of the leaving node now. If it were recorded later, it would look
         // new, as if the node had returned.
-        if let Some(incarnation) = self.seen.nodes.get(name).and_then(|seen| seen.life) {
+        if let Some(incarnation) = self.seen.nodes.get(name).and_then(|seen| seen.incarnation) {
             edit.set(
                 key(&["nodes", name, "life"]),
                 format!("{:016x}", incarnation.0),
@@ -367,3 +368,6 @@ impl Validator<'_> {
         Ok(edit.into_effects())
     }
 }
+
+/// The reason of a transaction that admits an invited machine. Logs store it.
+pub const ADMISSION_REASON: &str = "invited";

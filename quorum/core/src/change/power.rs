@@ -5,8 +5,7 @@ use super::{Verb, code};
 use crate::database::{Effect, Value};
 use crate::fencing::FencingWait;
 use crate::level::Level;
-use crate::power::internal::TestResult;
-use crate::power::{Demand, Device, Method, Power, Record};
+use crate::power::{Demand, Device, Method, Power, Record, TestResult};
 use crate::secret;
 use crate::views::{Edit, Form, Node, Views, key};
 
@@ -185,9 +184,6 @@ impl Validator<'_> {
             let Some((old, new)) = both.filter(|(old, new)| old.power != new.power) else {
                 continue;
             };
-            before
-                .cluster
-                .require_level(Level::THREE, "power fencing")?;
             if new.power.is_trusted {
                 before.cluster.require_level(Level::SEVEN, "power_trust")?;
             }
@@ -199,11 +195,6 @@ impl Validator<'_> {
                 return Err(refuse(code::REFUSED, text));
             }
             check_owed_on_is_kept(old, new)?;
-            if devices_of(new).any(Device::is_delayed) {
-                before
-                    .cluster
-                    .require_level(Level::FOUR, "a delayed power-off")?;
-            }
             check_devices_are_exclusive(new, after)?;
             let groups = self.groups_relying_on_power(name);
             if !groups.is_empty() {

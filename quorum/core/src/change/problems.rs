@@ -11,8 +11,8 @@ use crate::kinds::TypeFacts;
 use crate::level::Level;
 use crate::type_rules::TypeRules;
 use crate::views::{
-    AddressHolder, GROUPS_MAX, GROUPS_MAX_BELOW_LEVEL_3, Group, NETWORKS_MAX, NODES_MAX, Object,
-    ReferenceTarget, Resource, Views, configured_name, is_label,
+    AddressHolder, GROUPS_MAX, Group, NETWORKS_MAX, NODES_MAX, Object, ReferenceTarget, Resource,
+    Views, configured_name, is_label,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -125,12 +125,6 @@ pub(super) fn find_problems(views: &Views, scope: &Scope) -> BTreeSet<Problem> {
             );
         }
     }
-    if views.groups.len() > GROUPS_MAX_BELOW_LEVEL_3 {
-        let feature = format!("having more than {GROUPS_MAX_BELOW_LEVEL_3} groups");
-        if let Err(refusal) = views.cluster.require_level(Level::THREE, &feature) {
-            found.report(refusal.code, refusal.text);
-        }
-    }
     for name in &scope.groups {
         if let Some(group) = group_unless_deleting(views, name) {
             found.check_group(views, group);
@@ -195,7 +189,7 @@ impl Findings<'_> {
         self.0.insert(Problem { code, text });
     }
 
-    fn check_health_check(&mut self, views: &Views, group: &str, resource: &Resource) {
+    fn check_health_check(&mut self, group: &str, resource: &Resource) {
         let Some(check) = &resource.check else {
             if let Some(option) = resource.check_option() {
                 let name = &resource.name;
@@ -204,9 +198,6 @@ impl Findings<'_> {
             }
             return;
         };
-        if let Err(refusal) = views.cluster.require_level(Level::THREE, "a health check") {
-            self.report(refusal.code, refusal.text);
-        }
         let Resource { name, kind, .. } = resource;
         if !TypeFacts::of(kind).takes_health_check() {
             let text = format!(
@@ -227,23 +218,17 @@ impl Findings<'_> {
     /// Checks that the cluster's level and the resource's type support what the resource uses.
     fn check_features(&mut self, views: &Views, group: &str, resource: &Resource) {
         let Resource { name, kind, .. } = resource;
-        let mut allowed = views.cluster.require_level_for(kind, &resource.parameters);
-        if resource.reload_signal().is_some() {
-            allowed = allowed.and(views.cluster.require_level(Level::THREE, "reload_signal"));
-            if !TypeFacts::of(kind).is_command() {
-                let text = format!("{group}.{name} is not a command: remove its reload_signal");
-                self.report(code::USAGE, text);
-            }
+        let mut allowed = Ok(());
+        if resource.reload_signal().is_some() && !TypeFacts::of(kind).is_command() {
+            let text = format!("{group}.{name} is not a command: remove its reload_signal");
+            self.report(code::USAGE, text);
         }
         if resource.own_stray_rule().is_some() {
-            allowed = allowed.and(views.cluster.require_level(Level::SEVEN, "strays"));
+            allowed = views.cluster.require_level(Level::SEVEN, "strays");
             if !TypeFacts::of(kind).is_third_party() {
                 let text = format!("{group}.{name} has no agent: remove its setting strays");
                 self.report(code::USAGE, text);
             }
-        }
-        if !resource.secrets().is_empty() {
-            allowed = allowed.and(views.cluster.require_level(Level::THREE, "a secret"));
         }
         if let Err(why) = crate::secret::check_resource(resource) {
             self.report(code::USAGE, format!("use_secrets of {group}.{name}: {why}"));
@@ -257,11 +242,6 @@ impl Findings<'_> {
         if let Err(refusal) = super::instances::check_group(views, group) {
             self.report(refusal.code, refusal.text);
         }
-        if group.disks.lost_disk_s.is_some()
-            && let Err(refusal) = views.cluster.require_level(Level::FOUR, "lost_disk_s")
-        {
-            self.report(refusal.code, refusal.text);
-        }
         let consents = [
             (group.disks.accepts_no_aptpl, "accept_no_aptpl"),
             (group.accepts_async_loss, "accept_async_loss"),
@@ -271,18 +251,6 @@ impl Findings<'_> {
             if is_given && let Err(refusal) = views.cluster.require_level(Level::SEVEN, setting) {
                 self.report(refusal.code, refusal.text);
             }
-        }
-        if let Some(setting) = group.patience.first_setting()
-            && let Err(refusal) = views.cluster.require_level(Level::FOUR, setting)
-        {
-            self.report(refusal.code, refusal.text);
-        }
-        if (group.fencing_method.is_some() || !group.declared_storage.is_empty())
-            && let Err(refusal) = views
-                .cluster
-                .require_level(Level::THREE, "proof or unfenced_storage")
-        {
-            self.report(refusal.code, refusal.text);
         }
         let name = group.name.as_str();
         self.check_node_list(views, name, "prefer", &group.prefer);
@@ -330,7 +298,7 @@ impl Findings<'_> {
             }
         }
         for resource in group.resources.values() {
-            self.check_health_check(views, name, resource);
+            self.check_health_check(name, resource);
             self.check_features(views, name, resource);
             if let Some(rules) = TypeRules::of(&resource.kind)
                 && let Err(why) = (rules.check)(group, resource)
@@ -417,7 +385,7 @@ impl Findings<'_> {
         let is_known = |node: &String| views.nodes.contains_key(node) || awaited.contains(node);
         for node in nodes.iter().filter(|node| !is_known(node)) {
             if is_label(node) {
-                self.check_unmatched_label(views, whose, node);
+                self.check_unmatched_label(whose, node);
                 continue;
             }
             let text = format!("{whose} refers to unknown node {node} in \"{field}\"");

@@ -5,7 +5,6 @@ use super::moves::group_key;
 use super::validator::{Validated, Validator, refuse};
 use crate::database::Value;
 use crate::ids::Position;
-use crate::level::Level;
 use crate::placement::roll::Fault;
 use crate::placement::{Clock, faults_to_accept};
 use crate::views::roll::{
@@ -26,7 +25,6 @@ impl Validator<'_> {
         yes: bool,
         at_ms: u64,
     ) -> Validated {
-        self.views().cluster.require_level(Level::THREE, "a roll")?;
         if self.views().open_roll().is_some() {
             let text =
                 "another roll has not ended. See qctl roll status, or end it: qctl roll cancel";
@@ -42,7 +40,7 @@ impl Validator<'_> {
             edit.delete(key.clone());
         }
         edit.set(roll_key("id"), self.position.to_string());
-        write_spec(&mut edit, spec, self.views().cluster.has_level(Level::FOUR))?;
+        write_spec(&mut edit, spec)?;
         for (rank, node) in (0_i64..).zip(self.nodes_to_roll(nodes)?) {
             let is_online = self.seen.is_member(&node.name);
             let stage = if is_online {
@@ -231,8 +229,6 @@ impl Validator<'_> {
         at: Position,
         what: Option<&str>,
     ) -> Validated {
-        let cluster = &self.views().cluster;
-        cluster.require_level(Level::FOUR, "a node's wait in a roll")?;
         let (node, mut edit) = (self.node(name)?, self.edit());
         if node.is_rolling() && node.turn.as_ref().is_some_and(|turn| turn.at == at) {
             match what {
@@ -246,9 +242,6 @@ impl Validator<'_> {
     /// Halts the roll and the group's update, unless they began after the failure.
     pub(super) fn record_failure(&self, name: &str, node: &str, at: Position) -> Validated {
         let (views, mut edit) = (self.views(), self.edit());
-        views
-            .cluster
-            .require_level(Level::FOUR, "a halt at a failure")?;
         let Some(group) = views.groups.get(name) else {
             return Ok(Vec::new());
         };
@@ -277,7 +270,7 @@ fn write_outcome(edit: &mut Edit<'_>, node: &Node, outcome: &Outcome) {
     edit.set(turn_key(node, "roll_outcome"), success);
 }
 
-fn write_spec(edit: &mut Edit<'_>, spec: &Spec, has_level_four: bool) -> Validated<()> {
+fn write_spec(edit: &mut Edit<'_>, spec: &Spec) -> Validated<()> {
     if spec.command.is_empty() && spec.reboot != Reboot::Always {
         let text = "the roll has nothing to do: give a command after --, or a plain --reboot";
         return Err(refuse(code::USAGE, text));
@@ -291,17 +284,17 @@ fn write_spec(edit: &mut Edit<'_>, spec: &Spec, has_level_four: bool) -> Validat
     {
         return Err(refuse(code::USAGE, "the name of a program is empty"));
     }
-    let newer = has_level_four.then(|| ("group_settle_s", i64::from(spec.group_settle_s).into()));
     let fields = [
         ("command", Value::from(spec.command.clone())),
         ("check", spec.check.clone().into()),
+        ("group_settle_s", i64::from(spec.group_settle_s).into()),
         ("reboot", spec.reboot.name().into()),
         ("at_once", i64::from(spec.at_once).into()),
         ("failback", spec.failback.into()),
         ("timeout_s", i64::from(spec.timeout_s).into()),
         ("settle_s", i64::from(spec.settle_s).into()),
     ];
-    for (field, value) in fields.into_iter().chain(newer) {
+    for (field, value) in fields {
         set_checked(edit, field, value)
             .map_err(|why| refuse(code::USAGE, format!("the roll's {field} {why}")))?;
     }

@@ -7,7 +7,6 @@ use super::{Setting, code};
 use crate::database::Effect;
 use crate::guest::{ADOPT, BOOT_FROM, boot_digest, digest, plain_boot_digest};
 use crate::ids::Position;
-use crate::level::Level;
 use crate::views::{Edit, Group, Resource, Views, form_of, key};
 
 impl Validator<'_> {
@@ -17,8 +16,6 @@ impl Validator<'_> {
         name: &str,
         settings: &[Setting],
     ) -> Validated {
-        let cluster = &self.views().cluster;
-        cluster.require_level(Level::THREE, "--no-restart")?;
         let (group, _) = self.resource(group, name)?;
         let edit = self.write_without_restart(group, guest(group, name)?, settings)?;
         Ok(self.with_failures_reset(group, edit))
@@ -34,8 +31,6 @@ impl Validator<'_> {
         settings: &[Setting],
         running: &str,
     ) -> Validated {
-        let cluster = &self.views().cluster;
-        cluster.require_level(Level::THREE, "tracking changes to a guest")?;
         let group = self.group(group)?;
         let guest = guest(group, name)?;
         if group.assignment.as_ref().map(|one| one.at) != Some(assignment) {
@@ -126,18 +121,18 @@ fn guest<'a>(group: &'a Group, name: &str) -> Validated<&'a Resource> {
 mod tests {
     use crate::change::{Change, NewResource, Setting, Verb};
     use crate::database::{Database, Effect, Value};
-    use crate::guest::{STRICT, boot_digest, digest};
+    use crate::guest::{boot_digest, digest};
     use crate::ids::Position;
-    use crate::placement::Seen;
+    use crate::placement::Facts;
     use crate::views::Resource;
 
     /// A group with a guest, under the assignment 1.5.
     struct Cluster(Database);
 
     impl Cluster {
-        fn at_level(level: i64) -> Self {
+        fn new() -> Self {
             let mut cluster = Self(Database::new());
-            cluster.set("cluster/level", level.into());
+            cluster.set("cluster/level", 7.into());
             let guest = NewResource {
                 name: "vm".into(),
                 kind: "vm".into(),
@@ -170,7 +165,7 @@ mod tests {
                 let group = database.views().groups.get("web")?;
                 Some(boot_digest(&group.resources["vm"].effective_parameters()))
             };
-            let effects = Change::from(verb).validate(&self.0, &Seen::default(), Position::START);
+            let effects = Change::from(verb).validate(&self.0, &Facts::default(), Position::START);
             let after = self.0.with(&effects.map_err(|refusal| refusal.text)?);
             let before = std::mem::replace(&mut self.0, after);
             Ok(boots(&before) != boots(&self.0))
@@ -205,7 +200,7 @@ mod tests {
 
     #[test]
     fn record_guest_requires_current_assignment_and_digest() {
-        let mut cluster = Cluster::at_level(3);
+        let mut cluster = Cluster::new();
         cluster.set("groups/web/hold", true.into());
         let seen = digest(&cluster.guest().parameters);
         let refusal = |result: Result<bool, String>| result.unwrap_err();
@@ -230,7 +225,7 @@ mod tests {
 
     #[test]
     fn reverting_to_the_boot_definition_restarts_the_guest() {
-        let mut cluster = Cluster::at_level(3);
+        let mut cluster = Cluster::new();
         let seen = digest(&cluster.guest().parameters);
         assert_eq!(
             cluster.record_guest_change("1.5", &seen, "definition"),
@@ -242,24 +237,5 @@ mod tests {
             assert_eq!(cluster.change("definition", definition), Ok(true));
         }
         assert_eq!(cluster.change("fence", "none"), Ok(true));
-    }
-
-    #[test]
-    fn new_guest_features_require_level_3() {
-        let mut cluster = Cluster::at_level(2);
-        let seen = digest(&cluster.guest().parameters);
-        for result in [
-            cluster.record_guest_change("1.5", &seen, "definition"),
-            cluster.change("tls", "yes"),
-        ] {
-            assert!(result.unwrap_err().ends_with("qctl cluster upgrade"));
-        }
-        assert!(!cluster.guest().effective_parameters().contains_key(STRICT));
-        assert!(
-            Cluster::at_level(3)
-                .guest()
-                .effective_parameters()
-                .contains_key(STRICT)
-        );
     }
 }

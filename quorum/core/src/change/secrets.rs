@@ -3,15 +3,11 @@
 use super::code;
 use super::validator::{Validated, Validator, check_new_name, format_name_list, refuse};
 use crate::database::{Database, Effect};
-use crate::level::Level;
 use crate::secret::{self, LAST_REMOVAL, ROOT, SECRETS_MAX, SETTING, SecretId, SecretUse};
 use crate::views::key;
 
 impl Validator<'_> {
     pub(super) fn set_secret(&self, id: &str) -> Validated {
-        self.views()
-            .cluster
-            .require_level(Level::THREE, "a secret")?;
         let id =
             SecretId::parse(id).ok_or_else(|| refuse(code::USAGE, "invalid secret version"))?;
         let name = id.name();

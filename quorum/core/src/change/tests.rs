@@ -1,7 +1,7 @@
 use super::{Change, DecodeChangeError, NewResource, Setting, Verb};
 use crate::database::{Database, Effect};
 use crate::ids::{Epoch, Position};
-use crate::placement::Seen;
+use crate::placement::Facts;
 use crate::views::objects_read;
 
 fn change() -> Change {
@@ -127,8 +127,11 @@ fn validation_cost_is_independent_of_group_count() {
         assert_eq!(database.views().groups.len(), groups as usize);
         let before = objects_read();
         for (verb, is_possible) in &verbs {
-            let result =
-                Change::from(verb.clone()).validate(&database, &Seen::default(), change_position());
+            let result = Change::from(verb.clone()).validate(
+                &database,
+                &Facts::default(),
+                change_position(),
+            );
             assert_eq!(result.is_ok(), *is_possible, "{verb:?}: {result:?}");
         }
         objects_read() - before
@@ -165,7 +168,7 @@ fn an_existing_duplicate_is_listed_and_blocks_no_other_change() {
             resource: "main".into(),
             settings: vec![Setting::new(name, value)],
         });
-        let effects = change.validate(&database, &Seen::default(), Position::START);
+        let effects = change.validate(&database, &Facts::default(), Position::START);
         let after = database.with(&effects.unwrap());
         assert_eq!(after.views().duplicates().len(), left);
     }

@@ -2,15 +2,11 @@
 
 use super::code;
 use super::problems::Findings;
-use crate::level::Level;
 use crate::views::{Group, Network, Views};
 
 impl Findings<'_> {
     /// Checks the labels of all nodes and the references of all networks.
     pub(super) fn check_topology(&mut self, views: &Views) {
-        if views.nodes.values().any(|node| !node.labels.is_empty()) {
-            self.check_topology_level(views, "a label");
-        }
         for network in views.networks.values() {
             self.check_references(views, network);
         }
@@ -19,7 +15,6 @@ impl Findings<'_> {
     fn check_references(&mut self, views: &Views, network: &Network) {
         let Network { name, prefix, .. } = network;
         for address in &network.references {
-            self.check_topology_level(views, "reference");
             if address.is_ipv4() != prefix.first().is_ipv4() {
                 let text = format!(
                     "the reference {address} must have the same IP version as {name} ({prefix})"
@@ -38,11 +33,7 @@ impl Findings<'_> {
 
     pub(super) fn check_group_topology(&mut self, views: &Views, group: &Group) {
         let name = &group.name;
-        if group.uses_labels() {
-            self.check_topology_level(views, "a label");
-        }
         if let Some(key) = &group.spread
-            && self.check_topology_level(views, "spread")
             && !self.awaits_nodes()
             && views.nodes.values().all(|node| node.label(key).is_none())
         {
@@ -52,7 +43,7 @@ impl Findings<'_> {
             );
             self.report(code::NO_SUCH, text);
         }
-        if group.reaches.is_empty() || !self.check_topology_level(views, "reaches") {
+        if group.reaches.is_empty() {
             return;
         }
         for network in &group.reaches {
@@ -74,21 +65,13 @@ impl Findings<'_> {
     }
 
     /// Reports a label in `only` that no node has, unless a node that has yet to join may get it.
-    pub(super) fn check_unmatched_label(&mut self, views: &Views, whose: &str, label: &str) {
-        if self.check_topology_level(views, "a label") && !self.awaits_nodes() {
+    pub(super) fn check_unmatched_label(&mut self, whose: &str, label: &str) {
+        if !self.awaits_nodes() {
             let text = format!(
                 "{whose} has {label} in \"only\", but no node would have that label. Change that \
                  setting, or first run: qctl node set NODE labels={label}"
             );
             self.report(code::NO_SUCH, text);
         }
-    }
-
-    /// Returns whether the cluster's level allows `feature`, and reports a problem if not.
-    fn check_topology_level(&mut self, views: &Views, feature: &str) -> bool {
-        let allowed = views.cluster.require_level(Level::THREE, feature);
-        allowed
-            .map_err(|refusal| self.report(refusal.code, refusal.text))
-            .is_ok()
     }
 }

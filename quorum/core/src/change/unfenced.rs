@@ -5,7 +5,7 @@
 use super::validator::refuse;
 use super::{Verb, code};
 use crate::database::Refusal;
-use crate::fencing::internal::unaccepted_lease;
+use crate::fencing::unaccepted_lease;
 use crate::level::Level;
 use crate::views::Views;
 

@@ -10,16 +10,12 @@ pub(super) type Validated<T = Vec<Effect>> = Result<T, Refusal>;
 
 pub(super) struct Validator<'a> {
     pub(super) database: &'a Database,
-    pub(super) seen: &'a Facts<'a>,
+    pub(super) seen: &'a Facts,
     pub(super) position: Position,
 }
 
 impl<'a> Validator<'a> {
-    pub(super) const fn new(
-        database: &'a Database,
-        seen: &'a Facts<'a>,
-        position: Position,
-    ) -> Self {
+    pub(super) const fn new(database: &'a Database, seen: &'a Facts, position: Position) -> Self {
         Self {
             database,
             seen,
@@ -174,11 +170,6 @@ impl<'a> Validator<'a> {
                 assignment,
                 update,
             } => self.record_files(group, resource, *assignment, update),
-            Verb::KeepFiles {
-                group,
-                resource,
-                files,
-            } => self.keep_files(group, resource, files),
             Verb::RedefineGuest {
                 group,
                 resource,

@@ -10,7 +10,6 @@ use minicbor::{Decode, Encode};
 /// An operation on the cluster. Variant numbers are never reused, so that adjacent versions stay
 /// compatible.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
-#[non_exhaustive]
 pub enum Verb {
     /// Creates the cluster with one node. This is its first change.
     #[n(0)]
@@ -104,7 +103,6 @@ pub enum Verb {
         at_ms: u64,
     },
     /// Records what a node had noticed when the cluster lost it. Only that node requests this.
-    #[doc(hidden)]
     #[n(381)]
     RecordLossCause {
         /// The node.
@@ -384,7 +382,6 @@ pub enum Verb {
     },
     /// Like [`Self::RecordCopies`], with the fields added in protocol level 3.
     #[n(37)]
-    #[non_exhaustive]
     RecordMarks {
         /// The group.
         #[n(0)]
@@ -526,23 +523,8 @@ pub enum Verb {
         paths: Vec<String>,
     },
 
-    /// Stores the files that move with a resource. Sent after the files change on the resource's
-    /// current node.
-    #[n(48)]
-    KeepFiles {
-        /// The group.
-        #[n(0)]
-        group: String,
-        /// The resource.
-        #[n(1)]
-        resource: String,
-        /// All files that move with the resource, as packed by the service.
-        #[cbor(n(2), with = "minicbor::bytes")]
-        files: Vec<u8>,
-    },
-
-    /// Like `KeepFiles`, but only under one assignment. Only a node's service requests this.
-    #[doc(hidden)]
+    /// Stores a resource's followed files, under one assignment. Only a node's service requests
+    /// this.
     #[n(283)]
     RecordFiles {
         /// The group.
@@ -649,7 +631,6 @@ pub enum Verb {
         node: String,
     },
     /// Records that a device reported a running node as off. Only nodes request this.
-    #[doc(hidden)]
     #[n(194)]
     DistrustPowerDevice {
         /// The node.
@@ -661,7 +642,6 @@ pub enum Verb {
     },
 
     /// Starts a roll.
-    #[doc(hidden)]
     #[n(220)]
     StartRoll {
         /// What to do on each node.
@@ -678,11 +658,9 @@ pub enum Verb {
         at_ms: u64,
     },
     /// Keeps the roll from beginning anything new.
-    #[doc(hidden)]
     #[n(221)]
     HaltRoll,
     /// Resumes the roll, and repeats what has failed.
-    #[doc(hidden)]
     #[n(222)]
     RetryRoll {
         /// Whether the operator accepts the cluster's faults.
@@ -693,7 +671,6 @@ pub enum Verb {
         at_ms: u64,
     },
     /// Leaves a node out of the roll.
-    #[doc(hidden)]
     #[n(223)]
     SkipInRoll {
         /// The node.
@@ -704,7 +681,6 @@ pub enum Verb {
         yes: bool,
     },
     /// Ends the roll early.
-    #[doc(hidden)]
     #[n(224)]
     CancelRoll {
         /// Whether to proceed although a command or a reboot may be in progress.
@@ -712,7 +688,6 @@ pub enum Verb {
         yes: bool,
     },
     /// Records a node's result of a stage of the roll. Only that node requests this.
-    #[doc(hidden)]
     #[n(225)]
     RecordRoll {
         /// The node.
@@ -726,7 +701,6 @@ pub enum Verb {
         outcome: crate::views::roll::Outcome,
     },
     /// Records what keeps a node from the work of its stage. Only that node requests this.
-    #[doc(hidden)]
     #[n(226)]
     RecordRollWait {
         /// The node.
@@ -740,7 +714,6 @@ pub enum Verb {
         what: Option<String>,
     },
     /// Halts a roll or an update because a resource has failed. Only its node requests this.
-    #[doc(hidden)]
     #[n(227)]
     RecordFailure {
         /// The resource's group.
@@ -783,8 +756,7 @@ pub enum Verb {
         network: String,
     },
 
-    /// Adds to the history of outages. Only nodes request this, from level 3 on.
-    #[doc(hidden)]
+    /// Adds to the history of outages. Only nodes request this.
     #[n(169)]
     RecordHistory {
         /// The updates, each with its group.
@@ -807,7 +779,6 @@ pub enum Verb {
     },
 
     /// Changes the records of data disks. Only a node's service requests this.
-    #[doc(hidden)]
     #[n(259)]
     RecordDataDisks {
         /// The change, in an internal encoding.
@@ -816,7 +787,6 @@ pub enum Verb {
     },
 
     /// Records a guest that the cluster did not start. Only a node's service requests this.
-    #[doc(hidden)]
     #[n(270)]
     RecordForeignGuest {
         /// The group.
@@ -838,7 +808,6 @@ pub enum Verb {
     },
 
     /// Gives a node a watchdog, or changes it.
-    #[doc(hidden)]
     #[n(200)]
     SetWatchdog {
         /// The node.
@@ -849,7 +818,6 @@ pub enum Verb {
         settings: Vec<Setting>,
     },
     /// Stops using a node's watchdog.
-    #[doc(hidden)]
     #[n(201)]
     RemoveWatchdog {
         /// The node.
@@ -857,7 +825,6 @@ pub enum Verb {
         node: String,
     },
     /// Lets the watchdog reset a paused node.
-    #[doc(hidden)]
     #[n(202)]
     TestWatchdog {
         /// The node.
@@ -868,7 +835,6 @@ pub enum Verb {
         yes: bool,
     },
     /// Records what a node has found out about its watchdog. Only that node requests this.
-    #[doc(hidden)]
     #[n(203)]
     RecordWatchdog {
         /// The node.
@@ -879,7 +845,6 @@ pub enum Verb {
         report: crate::watchdog::Report,
     },
     /// Makes a version of a secret current. Only a node that has stored the value requests this.
-    #[doc(hidden)]
     #[n(180)]
     SetSecret {
         /// The [`SecretId`](crate::secret::SecretId), as text.

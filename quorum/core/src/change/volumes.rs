@@ -7,7 +7,6 @@ use super::{Verb, code};
 use crate::data_disks::{Source, is_legacy_run, is_unprotected, sources_of};
 use crate::database::Refusal;
 use crate::kinds::{Volume, volume_of};
-use crate::level::Level;
 use crate::views::{Group, Resource, Views};
 
 pub(super) fn check_change<'a>(
@@ -30,7 +29,7 @@ pub(super) fn check_change<'a>(
                     })
             };
             if becomes(needs_proof) {
-                return Err(unprotected_refusal(after, &group.name, &resource.name));
+                return Err(unprotected_refusal(&group.name, &resource.name));
             }
             if is_legacy && becomes(needs_group_reservations) {
                 let (group, resource) = (&group.name, &resource.name);
@@ -60,14 +59,9 @@ fn needs_group_reservations(views: &Views, group: &Group, resource: &Resource) -
     listed.count() > 1 || sources.iter().any(Source::is_activated)
 }
 
-fn unprotected_refusal(views: &Views, group: &str, resource: &str) -> Refusal {
-    let remedy = if views.cluster.has_level(Level::FOUR) {
-        "Remove fence=none"
-    } else {
-        "Run qctl cluster upgrade"
-    };
+fn unprotected_refusal(group: &str, resource: &str) -> Refusal {
     let text = format!(
-        "no reservation would keep a lost node from the disks of {group}.{resource}. {remedy}, \
+        "no reservation would keep a lost node from the disks of {group}.{resource}. Remove fence=none, \
          give {group} proof=power, or accept the risk with proof=lease"
     );
     refuse(code::REFUSED, text)

@@ -4,7 +4,6 @@ use super::validator::{Validated, Validator, apply_settings, format_name_list, r
 use super::{Setting, code};
 use crate::database::Value;
 use crate::fencing::FencingWait;
-use crate::level::Level;
 use crate::views::{Edit, Field, FieldWriter, Views, fields_of, key, one_line};
 use crate::watchdog::{Report, Watchdog};
 
@@ -41,7 +40,6 @@ pub(super) fn check_settings(before: &Views, after: &Views) -> Validated<()> {
         if old.map(Watchdog::settings_id) == new.map(Watchdog::settings_id) {
             continue;
         }
-        after.cluster.require_level(Level::THREE, "a watchdog")?;
         if let Some(Watchdog { device, .. }) = new
             && !device.starts_with("/dev/")
             && !device.starts_with("emu:/")

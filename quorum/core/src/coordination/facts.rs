@@ -3,13 +3,11 @@
 use crate::Instant;
 use crate::ids::NodeNumber;
 use crate::membership::Role;
-use crate::node::Node;
-use crate::node::internal::{NodeReport, Reporting};
+use crate::node::{Node, NodeReport};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a node knows about itself and its cluster at one instant.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Facts {
     /// This node's number.
     pub me: NodeNumber,

@@ -19,7 +19,6 @@ pub type Reply = Result<Position, String>;
 
 /// The state machine run by the node that recovers the cluster. It runs one query at a time.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct RecoveryCoordinator {
     is_asking: bool,
 }

@@ -22,7 +22,6 @@ use std::time::Duration;
 
 /// A query to send to several nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Query {
     /// The nodes to ask, including this one.
     pub nodes: BTreeSet<NodeNumber>,
@@ -33,7 +32,6 @@ pub struct Query {
 /// The result of a [`Query`], by node name. If several nodes fail in the same way, the error names
 /// the first.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Replies<T> {
     answers: Vec<(String, T)>,
     unresponsive: Vec<String>,
@@ -54,7 +52,6 @@ impl<T> Replies<T> {
 
 /// Why a request failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Failure {
     /// The exit code of `qctl`.
     pub code: u8,

@@ -108,7 +108,7 @@ pub(super) enum Objection<'a> {
 impl Comparison {
     /// Returns whether the copy on `node` has every write of this node's copy.
     #[must_use]
-    pub fn is_contained_in(&self, node: &str) -> bool {
+    pub(crate) fn is_contained_in(&self, node: &str) -> bool {
         let mut theirs = self.others.get(node).into_iter().flatten();
         self.own == Content::Unused || theirs.any(|one| one.contains(&self.own))
     }

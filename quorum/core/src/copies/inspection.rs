@@ -1,7 +1,8 @@
 //! The inputs and outputs of [`ReplicaController::decide`](super::ReplicaController::decide).
 
-use super::internal::Circumstances;
-use super::{Lineage, Link, LocalCopyState, Marks, Question, Role, Step, marks_as_texts};
+use super::{
+    Circumstances, Lineage, Link, LocalCopyState, Marks, Question, Role, Step, marks_as_texts,
+};
 use crate::change::Verb;
 use crate::views::Quorum;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +10,6 @@ use std::time::Duration;
 
 /// The state of this node's copy of one resource, and the other nodes' reports about their copies.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct Inspection {
     /// The name of the resource.
     pub resource: String,
@@ -39,12 +39,12 @@ pub struct Inspection {
     pub answers: BTreeMap<String, Option<Lineage>>,
     /// The history of the primary on another node, while that primary does not accept clients.
     pub closed_primary: Option<Lineage>,
-    pub(super) circumstances: Circumstances,
+    /// What only our own drivers find out.
+    pub circumstances: Circumstances,
 }
 
 /// The progress of a resource's start or stop.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-#[non_exhaustive]
 pub enum Phase {
     /// No start or stop is in progress. If the copy is the primary, it accepts clients.
     #[default]
@@ -96,7 +96,6 @@ impl Inspection {
 
 /// A request to update the record of current copies.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct Proposal {
     /// The new set of current copies, and the record that it replaces.
     pub question: Question,
@@ -107,8 +106,7 @@ pub struct Proposal {
 }
 
 impl Proposal {
-    /// Converts the proposal into a change request for the owner. Below protocol level 3, omits the
-    /// history marks and the write quorum so that an older owner can parse the request.
+    /// Converts the proposal into a change request for the owner.
     #[must_use]
     pub fn into_verb(self, group: String, at_ms: u64) -> Verb {
         let question = self.question;
@@ -131,7 +129,6 @@ impl Proposal {
 
 /// The next action for the caller to perform. Each index refers to an [`Inspection`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum Action {
     /// Send this proposal to the owner, and pass the reply to
     /// [`ReplicaController::recorded`](super::ReplicaController::recorded).

@@ -14,7 +14,6 @@ const STARTS_MAX: usize = 32;
 
 /// The history of one copy.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct Lineage {
     /// Distinguishes this data from unrelated data.
     pub identity: u64,
@@ -27,7 +26,6 @@ pub struct Lineage {
 
 /// Why a copy does not contain a mark.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum MissingMarkReason {
     /// The copy has a different identity.
     OtherData,

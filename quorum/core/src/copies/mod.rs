@@ -31,21 +31,27 @@
 //! promoted.
 
 mod async_loss;
+mod circumstances;
 mod content;
 mod controller;
 mod inspection;
-pub mod internal;
 mod lineage;
 mod move_losses;
 mod provenance;
 mod reconcile;
 mod starting;
 
+pub use crate::node::yielding::may_lose_partition;
 pub use crate::views::marks::{Mark, Marks};
 pub(crate) use crate::views::marks::{marks_as_texts, parse_marks};
+pub use async_loss::unaccepted_async_loss;
+pub use circumstances::Circumstances;
+pub use content::{Comparison, Content, LastRun, LogHistory};
 pub use controller::ReplicaController;
 pub use inspection::{Action, Inspection, Phase, Proposal};
 pub use lineage::{Lineage, MissingMarkReason};
+pub use move_losses::MoveLosses;
+pub use provenance::{Doubt, Provenance};
 
 use crate::database::Epochs;
 use crate::ids::Position;
@@ -53,11 +59,8 @@ use crate::views::{Assignment, Copies};
 use minicbor::{Decode, Encode};
 use std::collections::{BTreeMap, BTreeSet};
 
-crate::compat::aliases!(copies);
-
 /// What the cluster knows about a group, as one node sees it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-#[non_exhaustive]
 pub struct ReplicationContext {
     /// This node.
     pub me: String,
@@ -83,8 +86,6 @@ pub struct ReplicationContext {
     /// The other nodes that run a recent enough version. Such a node can report its copy's
     /// position, and can continue as the standby of a closed primary.
     pub answering: BTreeSet<String>,
-    /// Whether the cluster's protocol level allows history marks in the record of current copies.
-    pub keeps_marks: bool,
     /// Whether a log entry may be written just to advance the history marks. True once enough time
     /// has passed since the last entry.
     pub is_mark_due: bool,

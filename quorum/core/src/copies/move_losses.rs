@@ -24,7 +24,7 @@ pub struct MoveLosses {
     pub has_slots: bool,
 }
 
-impl Facts<'_> {
+impl Facts {
     /// Returns what the node of an assigned group reports.
     pub(crate) fn reported_losses(&self, group: &Group) -> Option<&MoveLosses> {
         self.nodes.get(group.node()?)?.move_losses.get(&group.name)

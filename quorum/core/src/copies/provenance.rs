@@ -11,8 +11,7 @@
 //! A primary's provenance must be durable before an entry takes effect that lets it write without
 //! another copy.
 
-use super::internal::{Content, is_recorded};
-use super::{Data, Inspection, Mark, ReplicationContext, Role};
+use super::{Content, Data, Inspection, Mark, ReplicationContext, Role};
 use crate::database::Standing;
 use crate::ids::Position;
 use crate::views::Copies;
@@ -158,7 +157,7 @@ impl Provenance {
         } else if record.accepted > Some(self.record.position) {
             Some(Doubt::OtherChosen)
         } else {
-            let has_left = self.tie != Tie::Following && !is_recorded(record, &duty.me);
+            let has_left = self.tie != Tie::Following && !record.is_recorded(&duty.me);
             has_left.then_some(Doubt::Outsider)
         }
     }
@@ -194,7 +193,7 @@ impl Inspection {
         // The plan of a restore lists exactly the copies that its record calls stale.
         let is_given_up = record.restored == record.accepted
             && record.restored > Some(own.map_or(Position::START, |own| own.record.position))
-            && is_recorded(record, &duty.me);
+            && record.is_recorded(&duty.me);
         if is_given_up || comparison.own == Content::Unused {
             return None;
         }

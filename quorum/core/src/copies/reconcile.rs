@@ -141,7 +141,7 @@ pub(super) fn marks_for_entry(
     let record = duty.record.as_ref();
     let mut marks = record.map(|one| one.marks.clone()).unwrap_or_default();
     let is_named = |node: &String| record.is_some_and(|record| record.is_current_on(node));
-    for (index, copy) in copies.iter().enumerate().filter(|_| duty.keeps_marks) {
+    for (index, copy) in copies.iter().enumerate() {
         let old = marks.get(&copy.resource);
         let moves = starting == Some(index) || copy.is_open() && old.is_some();
         let Some(lineage) = copy.lineage.as_ref().filter(|_| moves) else {

@@ -30,8 +30,8 @@ pub use crate::views::data_disks::{
     groups_with_changed_records, records, records_of,
 };
 pub use chores::{Chore, chores, is_release_due, watches};
-pub(crate) use first_mount::mark_earlier_mounts;
-pub use first_mount::{asks_for_format, first_mount, was_mounted};
+pub(crate) use first_mount::mark_mounted;
+pub use first_mount::{asks_for_format, first_mount};
 pub use holdings::{HeldDisk, Holdings};
 pub use identity::{Mismatch, Resolution};
 pub(crate) use legacy::is_legacy_run;

@@ -195,7 +195,7 @@ pub(crate) fn is_unprotected(views: &Views, group: &Group, resource: &Resource) 
         (facts.is_mirrored() || decides) && needs(one, resource)
             || facts.is_mirrored() && needs(resource, one)
     };
-    let is_reserved = views.cluster.has_level(Level::FOUR) && owns_volume(views, group, resource);
+    let is_reserved = owns_volume(views, group, resource);
     !is_reserved
         && Policy::of(group, &source) != Policy::Accept
         && !group.resources.values().any(covers)

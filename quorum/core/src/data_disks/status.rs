@@ -3,10 +3,8 @@
 use super::source::has_private_disks;
 use super::{
     Reach, Update, is_legacy_run, is_release_due, is_unprotected, records, records_of,
-    records_with_lost_paths, sources_of, watches,
+    records_with_lost_paths, watches,
 };
-use crate::kinds::TypeFacts;
-use crate::level::Level;
 use crate::views::{Group, Node, Views};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -107,22 +105,9 @@ fn unprotected_volume(views: &Views, group: &Group) -> Option<String> {
 
 fn old_fencing(views: &Views, group: &Group) -> Option<String> {
     let name = &group.name;
-    let next = if views.cluster.has_level(Level::FOUR) {
-        is_legacy_run(views, name).then(|| format!("qctl group restart {name}, or move it"))?
-    } else {
-        group.resources.values().find(|one| {
-            // Only a node can find out whether a guest has block devices that it does not list.
-            let lists_disks = one
-                .parameters
-                .get("fence")
-                .is_some_and(|list| list != "none");
-            (lists_disks || !TypeFacts::of(&one.kind).is_guest())
-                && !sources_of(views, group, one).is_empty()
-        })?;
-        "qctl cluster upgrade".to_owned()
-    };
-    Some(format!(
-        "reserves only the disks that it names, and a stop opens them to a lost node: {next}"
+    is_legacy_run(views, name).then(|| format!(
+        "reserves only the disks that it names, and a stop opens them to a lost node: qctl group \
+         restart {name}, or move it"
     ))
 }
 

@@ -2,7 +2,6 @@
 
 use super::{Disk, HeldDisk, Holder, NodeId, Reach, Record, is_release_due, records, sources_of};
 use crate::ids::Position;
-use crate::level::Level;
 use crate::views::{Edit, Group, Node, Views, key, one_line};
 use minicbor::{Decode, Encode};
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,7 +40,7 @@ pub enum Update {
     /// This assignment of a group has a gap in its protection, or no longer has one.
     #[n(5)]
     Fault(#[n(0)] String, #[n(1)] Position, #[n(2)] Option<String>),
-    /// This resource (second field) of a group has mounted its file system. Needs level 5.
+    /// This resource (second field) of a group has mounted its file system.
     #[n(6)]
     Mounted(#[n(0)] String, #[n(1)] String),
 }
@@ -104,15 +103,11 @@ impl Update {
                 }
             }
             Self::Mounted(group, resource) => {
-                let level = views
-                    .cluster
-                    .require_level(Level::FIVE, "a record of a mount");
-                level.map_err(|refusal| refusal.text)?;
                 let known = views.groups.get(group);
                 known
                     .and_then(|one| one.resources.get(resource))
                     .ok_or("unknown resource")?;
-                super::first_mount::mark(edit, group, resource);
+                super::mark_mounted(edit, group, resource);
             }
             Self::Fault(group, assignment, text) => {
                 running(views, group, *assignment)?;

@@ -5,7 +5,6 @@
 //! to a third, because the cluster's own entries, such as assignments, are never refused.
 
 use super::{Database, Effect, Refusal, code};
-use crate::level::Level;
 use crate::views::DiskPlace;
 
 /// Size in bytes of a new log, unless its disk is smaller or has [`LARGE_DISK_BYTES`].
@@ -86,9 +85,6 @@ impl Database {
     #[must_use]
     pub fn bytes_limit(&self) -> usize {
         let cluster = &self.views().cluster;
-        if !cluster.has_level(Level::THREE) {
-            return Self::BYTES_MAX;
-        }
         let present = match &cluster.disks {
             Some(set) => set.all().into_iter().map(limit_of_disk).min(),
             None => cluster.came_to.as_ref().map(limit_of_disk),
@@ -120,9 +116,6 @@ impl Database {
         let disks = cluster.disks.iter().flat_map(|set| set.all());
         let remedy = match disks.min_by_key(|disk| limit_of_disk(disk)) {
             _ if limit == LARGE_LIMIT => String::new(),
-            _ if !cluster.has_level(Level::THREE) => {
-                ", or allow larger databases: qctl cluster upgrade".to_owned()
-            }
             Some(disk) if !disk.is_hosted() => format!(
                 ", or move each log to a disk of 1 GiB or more: qctl cluster disk replace {} DISK",
                 disk.wwid

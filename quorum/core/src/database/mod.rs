@@ -22,7 +22,6 @@ pub(crate) mod code;
 mod encoding;
 mod epochs;
 mod key;
-#[doc(hidden)]
 pub mod limits;
 mod recount;
 mod reply_cache;
@@ -45,8 +44,6 @@ use crate::views::{ViewCache, Views};
 use reply_cache::ReplyCache;
 use sum::Sum;
 use tree::Tree;
-
-crate::compat::aliases!(database);
 
 /// A replica of the database.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -71,12 +68,12 @@ pub enum ApplyError {
         wanted: ClusterId,
     },
     /// The transaction does not follow the replica's position.
-    #[error("the transaction follows {follows}, but the replica is at {copy}")]
+    #[error("the transaction follows {follows}, but the replica is at {replica}")]
     NotNext {
         /// The position of the transaction's predecessor.
         follows: Position,
         /// The replica's position.
-        copy: Position,
+        replica: Position,
     },
     /// The transaction's position cannot follow the previous transaction's position.
     #[error("{0} is not a valid successor of the preceding position")]
@@ -84,8 +81,8 @@ pub enum ApplyError {
 }
 
 impl Database {
-    /// Total size of all keys and values in bytes that every cluster may store. Level 3 and a
-    /// large enough log allow more: see [`Self::bytes_limit`].
+    /// Total size of all keys and values in bytes that every cluster may store. A large enough log
+    /// allows more: see [`Self::bytes_limit`].
     pub const BYTES_MAX: usize = 3 * 1024 * 1024;
     /// Maximum size of an encoded replica in bytes, and of any checkpoint in a log. It leaves room
     /// for the maximum total size of the values, plus the cached replies.
@@ -147,7 +144,7 @@ impl Database {
     /// Returns the `Standing` that a replica at `position` would have. Returns `None` if `position`
     /// is not in one of this replica's retained epochs.
     #[must_use]
-    pub fn standing_at(&self, position: Position) -> Option<Standing> {
+    pub(crate) fn standing_at(&self, position: Position) -> Option<Standing> {
         if position == Position::START {
             return Some(Standing::default());
         }
@@ -179,7 +176,7 @@ impl Database {
     /// Returns the stored key and its value.
     #[must_use]
     pub fn get_key_value(&self, key: &str) -> Option<(&Key, &Value)> {
-        let first = self.tree.values().from_key(key).next();
+        let first = self.tree.values().range_from(key).next();
         first.filter(|(found, _)| found.as_str() == key)
     }
 
@@ -212,28 +209,28 @@ impl Database {
     /// [`ApplyError`] if the transaction is not the next one of this cluster. The replica is then
     /// unchanged.
     pub fn follow(&mut self, transaction: &Transaction) -> Result<(), ApplyError> {
-        let (position, copy) = (transaction.position, self.position);
+        let (position, replica) = (transaction.position, self.position);
         if let Some(wanted) = self.cluster.filter(|id| *id != transaction.cluster) {
             return Err(ApplyError::OtherCluster {
                 found: transaction.cluster,
                 wanted,
             });
         }
-        if transaction.previous != copy {
+        if transaction.previous != replica {
             return Err(ApplyError::NotNext {
                 follows: transaction.previous,
-                copy,
+                replica,
             });
         }
         let begins = matches!(transaction.what, TransactionPayload::Epoch { .. });
         let epoch_fits = if begins {
-            position.epoch > copy.epoch
+            position.epoch > replica.epoch
         } else {
-            position.epoch == copy.epoch && !self.epochs().is_empty()
+            position.epoch == replica.epoch && !self.epochs().is_empty()
         };
         if !epoch_fits
             || !is_in_range(position)
-            || position.place.checked_sub(1) != Some(copy.place)
+            || position.place.checked_sub(1) != Some(replica.place)
         {
             return Err(ApplyError::Disorder(position));
         }
@@ -301,7 +298,6 @@ impl Database {
 
     /// Drops the cached views. A replica whose views are never read would otherwise keep the old
     /// version of each object that changes.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_views(mut self) -> Self {
         self.view_cache = ViewCache::default();
@@ -332,7 +328,7 @@ impl Database {
 
     /// Returns the size in bytes that the values would have after `effects`.
     #[must_use]
-    pub fn bytes_after(&self, effects: &[Effect]) -> usize {
+    pub(crate) fn bytes_after(&self, effects: &[Effect]) -> usize {
         self.tree.bytes_after(effects)
     }
 
@@ -355,7 +351,6 @@ impl Database {
 
     /// Simulates memory corruption for tests by changing the value at `key`. The checksum is
     /// updated only if `noticed` is set.
-    #[doc(hidden)]
     pub fn inject_corruption(&mut self, key: &Key, noticed: bool) {
         self.view_cache = ViewCache::default();
         self.tree.inject_corruption(key, noticed);

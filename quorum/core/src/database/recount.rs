@@ -44,7 +44,7 @@ impl DigestVerification {
     pub(crate) fn step(&mut self) -> Option<bool> {
         let mut bytes = 0;
         if let Some(first) = self.next.take() {
-            for (key, value) in self.database.tree.values().from_key(&first) {
+            for (key, value) in self.database.tree.values().range_from(&first) {
                 if bytes >= STEP_BYTES {
                     self.next = Some(key.clone());
                     return None;

@@ -55,7 +55,6 @@ pub struct RequestIdentity {
 
 /// The payload of a transaction.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
-#[non_exhaustive]
 pub enum TransactionPayload {
     /// Applies these effects in order. An empty list records that nothing had to change.
     #[n(0)]

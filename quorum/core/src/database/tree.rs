@@ -85,14 +85,14 @@ impl Tree {
             [above, "/"].concat()
         };
         self.values
-            .from_key(first.as_str())
+            .range_from(first.as_str())
             .take_while(move |(key, _)| key.as_str().starts_with(&first))
     }
 
     /// Iterates over the entries whose key starts with `text`.
     fn with_prefix<'a>(&'a self, text: &'a str) -> impl Iterator<Item = (&'a Key, &'a Value)> {
         self.values
-            .from_key(text)
+            .range_from(text)
             .take_while(move |(key, _)| key.as_str().starts_with(text))
     }
 

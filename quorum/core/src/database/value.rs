@@ -6,7 +6,6 @@ use std::fmt;
 
 /// A typed value, like those of the Windows registry that this database replaces.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
-#[non_exhaustive]
 pub enum Value {
     /// A string.
     #[n(0)]

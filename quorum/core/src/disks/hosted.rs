@@ -95,7 +95,6 @@ impl Choice {
     }
 
     /// Sets the locations of the nodes, by the world-wide names of their disks.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_locations(mut self, locations: BTreeMap<String, Location>) -> Self {
         self.locations = locations;

@@ -55,7 +55,12 @@ pub fn candidate_nodes(views: &Views) -> Vec<NodeNumber> {
         |&(_, location)| Some(location),
         |(node, _), overlap| {
             let is_stopping = node.is_withdrawn() || node.leaving;
-            (node.life.is_none(), is_stopping, overlap, node.number)
+            (
+                node.incarnation.is_none(),
+                is_stopping,
+                overlap,
+                node.number,
+            )
         },
     );
     chosen.iter().map(|(node, _)| node.number).collect()

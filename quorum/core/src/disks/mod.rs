@@ -9,12 +9,14 @@
 //! | [`recovery`] | how a cluster is recovered onto a disk |
 //! | `standby` | what the rehearsals of a takeover mean for the cluster |
 
+mod faults;
 pub mod hosted;
-pub mod internal;
-#[doc(hidden)]
 pub mod location;
 pub mod manager;
 pub mod moving;
 pub mod recovery;
 pub mod selection;
 mod standby;
+pub use faults::{LogFault, WriteFailure, WriteFailureStage};
+pub use manager::restoration::{damage_in, restore};
+pub use standby::{Doubt, lacks_change_time};

@@ -26,7 +26,6 @@ use std::collections::VecDeque;
 
 /// An input from the driver.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum Input {
     /// The database requests a move to another disk.
     Wanted,
@@ -56,7 +55,6 @@ pub enum Input {
 
 /// An action for the driver.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum Output {
     /// Contend for the new disk, and defend it.
     Take,

@@ -23,8 +23,6 @@ use crate::views::{Cluster, DiskPlace};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-crate::compat::aliases!(disks::selection);
-
 /// Interval between searches for a missing disk.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -42,14 +40,13 @@ pub struct NodeView<'a> {
     /// Whether the node may start groups and serve reads.
     pub acts: bool,
     /// The node's database replica.
-    pub copy: &'a Database,
+    pub replica: &'a Database,
     /// The cluster settings in that replica.
     pub cluster: &'a Cluster,
 }
 
 /// An input from the driver.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Input {
     /// Time has passed, or something has changed for which there is no specific input.
     Tick,
@@ -108,7 +105,6 @@ pub enum Input {
 
 /// An action for the driver. Outputs are carried out in sequence.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Output {
     /// Register with the current disk without taking it.
     StandInLine,
@@ -117,9 +113,9 @@ pub enum Output {
     /// Stop contending, or release the current disk.
     Withdraw,
     /// Notify the node that it holds the disk.
-    TellHeld,
+    ReportHeld,
     /// Notify the node that it does not hold the disk.
-    TellLost,
+    ReportLost,
     /// Claim the log, carrying over the state from [`Disks::state_to_carry_over`].
     ClaimLog,
     /// Close the log.
@@ -256,14 +252,14 @@ impl Disks {
         let came_to = view.cluster.came_to.as_ref();
         let place = came_to.filter(|place| self.present.as_ref() != Some(&place.wwid))?;
         let read = self.previous_log.as_ref();
-        read.is_none_or(|read| view.copy.position() > read.position())
+        read.is_none_or(|read| view.replica.position() > read.position())
             .then_some(place)
     }
 
     /// Returns the proof of ownership to report after a reservation check on the current disk, if
     /// any. `before` is the last proof reported to the node.
     #[must_use]
-    pub fn proof_to_report(&self, proof: Instant, before: Instant) -> Option<Instant> {
+    pub(crate) fn proof_to_report(&self, proof: Instant, before: Instant) -> Option<Instant> {
         if self.moving.proofs_count() {
             Some(proof)
         } else {
@@ -279,7 +275,7 @@ impl Disks {
         let came_to = view.cluster.came_to.as_ref();
         let is_new = came_to.is_some_and(|place| self.present.as_ref() == Some(&place.wwid));
         let read = self.previous_log.as_deref();
-        let replica = Some(view.copy).filter(|replica| is_new && replica.is_sound());
+        let replica = Some(view.replica).filter(|replica| is_new && replica.is_sound());
         // A log's contents are trusted over this node's memory.
         let is_older =
             |read: &&Database| replica.is_some_and(|replica| replica.position() > read.position());
@@ -389,7 +385,7 @@ impl Disks {
         let is_owner = matches!(view.role, Role::Owner { .. });
         let knows = view.acts && view.cluster.next_disk.is_none();
         if is_owner || knows {
-            return self.push(Output::TellHeld);
+            return self.push(Output::ReportHeld);
         }
         self.initial_read = Some(InitialRead::Reading);
         self.push(Output::ClaimLog);
@@ -410,7 +406,7 @@ impl Disks {
         if let Some(place) = elsewhere {
             return self.leave_current_disk(view, place, log);
         }
-        if (self.present.is_some() || has_had_an_owner(view.copy))
+        if (self.present.is_some() || has_had_an_owner(view.replica))
             && log.position() == Position::START
         {
             // The log is empty. The cluster cannot use this disk until a node writes the earlier
@@ -421,7 +417,7 @@ impl Disks {
         self.persist_seat();
         if self.initial_read.is_some() {
             self.initial_read = Some(InitialRead::Read(log, claims));
-            return self.push(Output::TellHeld);
+            return self.push(Output::ReportHeld);
         }
         self.push(Output::Open(log, claims));
     }
@@ -430,7 +426,7 @@ impl Disks {
         self.initial_read = None;
         self.push(Output::CloseLog);
         self.push(Output::Withdraw);
-        self.push(Output::TellLost);
+        self.push(Output::ReportLost);
     }
 
     /// Leaves the current disk, which is no longer the quorum disk.
@@ -439,7 +435,7 @@ impl Disks {
         self.push(Output::CloseLog);
         self.push(Output::Withdraw);
         if matches!(view.role, Role::Owner { .. }) {
-            self.push(Output::TellLost);
+            self.push(Output::ReportLost);
         }
         self.push(Output::Show(log.clone()));
         self.left = Some((place, log));
@@ -469,7 +465,7 @@ impl Disks {
         }
         if matches!(view.role, Role::Owner { .. }) {
             self.push(Output::CloseLog);
-            self.push(Output::TellLost);
+            self.push(Output::ReportLost);
         }
         self.push(Output::Use(place.clone()));
         self.set_current(view, place);
@@ -595,7 +591,7 @@ impl Disks {
     /// Called when the move record is durable. If the replica is corrupt in memory, it must not be
     /// carried over to the new disk, so the node reads the log again.
     fn on_mark_durable(&mut self, view: &NodeView<'_>) {
-        if view.copy.is_sound() {
+        if view.replica.is_sound() {
             return self.drive_move(view, moving::Input::Durable);
         }
         self.drive_move(view, moving::Input::LogEnded);
@@ -646,7 +642,7 @@ fn successor_in_log(log: &Database, own: &str) -> Option<DiskPlace> {
 /// Returns whether this transaction in the log of disk `own` moves the cluster to another disk. No
 /// record may follow it in that log.
 #[must_use]
-pub fn ends_log(own: &str, transaction: &Transaction) -> bool {
+pub(crate) fn ends_log(own: &str, transaction: &Transaction) -> bool {
     transaction.moves_to_disk().is_some_and(|to| to != own)
 }
 

@@ -9,10 +9,10 @@
 //! No finding stops a group, or keeps a node from contending.
 
 use crate::Instant;
-use crate::arbitration::internal::rehearsal::{
+use crate::arbitration::rehearsal::{
     Cause, ChangeEvidence, Failure, Outcome, Reason, Rehearsal, Step,
 };
-use crate::node::internal::Findings;
+use crate::node::Findings;
 use crate::placement::Gap;
 
 /// What is wrong with the takeover of one disk.
@@ -80,7 +80,7 @@ pub fn lacks_change_time(changes: &ChangeEvidence, now: Instant) -> bool {
 mod tests {
     use super::*;
     use crate::arbitration::Mode;
-    use crate::arbitration::internal::rehearsal::{FAILURES_TO_CONFIRM, Finding};
+    use crate::arbitration::rehearsal::{FAILURES_TO_CONFIRM, Finding};
     use std::time::Duration;
 
     /// Returns whether there is a condition, and whether there is a gap.

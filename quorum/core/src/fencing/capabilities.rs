@@ -6,7 +6,7 @@ use std::time::Duration;
 /// Returns how long a failover from `node` waits for its watchdog, or `None` if the node has no
 /// usable one.
 #[must_use]
-pub fn watchdog_wait(node: &Node) -> Option<Duration> {
+pub(crate) fn watchdog_wait(node: &Node) -> Option<Duration> {
     node.watchdog.as_ref()?.wait().ok()
 }
 

@@ -10,14 +10,14 @@
 //! * A wait is added to the lease. Nothing that ends a wait shortens the lease.
 
 pub mod capabilities;
-pub mod internal;
+mod inherited;
 
 pub use crate::fencing_method::FencingMethod;
 pub use crate::views::fencing_wait::FencingWait;
 pub use crate::views::unfenced_storage::UnfencedStorage;
+pub use inherited::{all_storage, host_mounts, is_implied, lease_only_nodes, unaccepted_lease};
 
 use crate::kinds::TypeFacts;
-use crate::level::Level;
 use crate::views::{Group, Node, Resource, Views};
 use std::time::Duration;
 
@@ -29,7 +29,6 @@ impl Group {
     ///
     /// # Errors
     /// Returns the group's configured method if the node cannot provide it.
-    #[doc(hidden)]
     pub fn fencing_wait_on(
         &self,
         views: &Views,
@@ -39,11 +38,9 @@ impl Group {
         let power = || capabilities::can_power_off(views, node).then_some(FencingWait::Power);
         let lease = Some(FencingWait::Lease(FLUSH_TIME));
         match self.fencing_method {
-            // An older owner would ignore the wait.
-            _ if !views.cluster.has_level(Level::THREE) => Ok(None),
             Some(method @ FencingMethod::Watchdog) => watchdog().map(Some).ok_or(method),
             Some(method @ FencingMethod::Power) => power().map(Some).ok_or(method),
-            _ if !self.needs_fencing(views) => Ok(None),
+            _ if all_storage(views, self).is_empty() => Ok(None),
             Some(FencingMethod::Lease) => Ok(lease),
             None => Ok(watchdog().or_else(power).or(lease)),
         }
@@ -59,18 +56,8 @@ impl Group {
         }
     }
 
-    fn needs_fencing(&self, views: &Views) -> bool {
-        // An older node would install no gate for inherited storage.
-        if views.cluster.has_level(Level::FOUR) {
-            !internal::all_storage(views, self).is_empty()
-        } else {
-            !self.unfenced_storage().is_empty()
-        }
-    }
-
     /// Returns whether both the setting `proof` and the current assignment cover the work that
     /// `resource` does outside the group.
-    #[doc(hidden)]
     #[must_use]
     pub fn fences_external_work(&self, resource: &Resource) -> bool {
         let facts = TypeFacts::of(&resource.kind);
@@ -79,7 +66,6 @@ impl Group {
     }
 
     /// Returns the fencing method of the current assignment.
-    #[doc(hidden)]
     #[must_use]
     pub fn assigned_fencing_method(&self) -> FencingMethod {
         self.fencing_wait

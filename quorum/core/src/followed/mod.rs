@@ -11,8 +11,6 @@
 //!   them. The resource's dependencies, which may provide the files, run until they are read.
 //! * That record keeps the group on its node for as long as the node can run it.
 //! * A failover waits for nothing.
-//!
-//! Below level 4 the log has no such record, and the owner does not check the assignment.
 
 mod sync;
 mod tracker;

@@ -5,7 +5,6 @@ use crate::Instant;
 use crate::conditions::Probe;
 use crate::database::Database;
 use crate::ids::Position;
-use crate::level::Level;
 use crate::node::Answer;
 use crate::resource::{State, Unit};
 use std::time::Duration;
@@ -239,7 +238,7 @@ impl FileSync {
     fn update_record(&mut self, database: &Database, unit: &Unit) -> Option<Action> {
         let views = database.views();
         let may_ask = matches!(self.recording, Recording::At(at) if database.position() >= at);
-        if !may_ask || !views.cluster.has_level(Level::FOUR) {
+        if !may_ask {
             return None;
         }
         let failure = self.outcome.as_ref()?.as_ref().err();

@@ -1,9 +1,8 @@
 //! The changes that a node requests about a resource's files.
 
 use crate::change::Verb;
-use crate::level::Level;
 use crate::resource::Unit;
-use crate::views::{Views, one_line};
+use crate::views::one_line;
 use crate::wire;
 use minicbor::{Decode, Encode};
 
@@ -21,14 +20,9 @@ pub enum Update {
 impl Update {
     /// Returns the verb that requests this change at the cluster's level.
     #[must_use]
-    pub fn into_verb(self, views: &Views, unit: &Unit) -> Verb {
+    pub fn into_verb(self, unit: &Unit) -> Verb {
         let (group, resource) = (unit.group.clone(), unit.resource.clone());
         match self {
-            Self::Files(files) if !views.cluster.has_level(Level::FOUR) => Verb::KeepFiles {
-                group,
-                resource,
-                files,
-            },
             update @ (Self::Files(_) | Self::Failure(_)) => Verb::RecordFiles {
                 group,
                 resource,

@@ -1,4 +1,4 @@
-//! Remembers the guests that run outside the cluster's control, from level 4 on.
+//! Remembers the guests that run outside the cluster's control.
 //!
 //! No lease stops such a guest, so it outlives its node's service and membership.
 //!

@@ -2,7 +2,6 @@
 //! record with its host.
 
 use super::{Image, Origin, Process, Record, Sighting};
-use crate::level::Level;
 use crate::views::data_disks::NodeId;
 use crate::views::{Group, Node, Views};
 use minicbor::{Decode, Encode};
@@ -90,7 +89,7 @@ pub fn due_updates(
     departed: &BTreeMap<(String, String), Origin>,
 ) -> BTreeMap<String, Update> {
     let mut due = BTreeMap::new();
-    if !views.cluster.has_level(Level::FOUR) || me.power.is_confirmed_off() {
+    if me.power.is_confirmed_off() {
         return due;
     }
     for group in views.groups_with_foreign_guest() {

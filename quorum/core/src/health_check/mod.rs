@@ -24,7 +24,7 @@ use std::time::Duration;
 pub const FAILING_PREFIX: &str = "its health check is failing: ";
 
 /// The prefix of a started resource's status message before its check has passed.
-pub const WAITING_PREFIX: &str = "waiting for its health check: ";
+pub(crate) const WAITING_PREFIX: &str = "waiting for its health check: ";
 
 /// Whether a running resource has passed its check. The driver stores this across service restarts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -39,7 +39,6 @@ pub enum Readiness {
 
 /// A check that the driver must run until further notice.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct Watch {
     /// The number that identifies this watch's verdicts.
     pub serial: u64,

@@ -185,7 +185,7 @@ impl Hearing {
         let mut scene = scene.clone();
         if let Some(losses) = self.owners_losses() {
             for node in scene.database.views().nodes.values() {
-                if let Some(incarnation) = node.life.filter(|_| node.number != scene.me) {
+                if let Some(incarnation) = node.incarnation.filter(|_| node.number != scene.me) {
                     scene.peers.entry(node.number).or_insert(Peer {
                         incarnation,
                         is_member: true,

@@ -142,7 +142,8 @@ impl Ledger {
     }
 
     /// Returns the outages that all `ledgers` share, since the time from which each is complete.
-    pub(super) fn intersection(ledgers: &[Self]) -> Self {
+    #[must_use]
+    pub fn intersection(ledgers: &[Self]) -> Self {
         let ledgers = ledgers.iter().filter(|one| one.since_ms.is_some());
         let since_ms = ledgers.clone().filter_map(Self::listed_since).max();
         let shared = ledgers

@@ -19,8 +19,8 @@
 //! * an entry that is dropped for space still counts towards the availability.
 
 mod entry;
+mod following;
 mod hearing;
-pub mod internal;
 mod latency;
 mod ledger;
 pub(crate) mod loss_causes;
@@ -31,12 +31,14 @@ mod scene;
 mod snapshot;
 mod tracker;
 
-pub use crate::compat::history::{Scene, Tracker};
 pub use entry::{Entry, Kind, Phase, Precision, Update};
+pub use following::{follow, scene};
 pub use latency::{Latencies, LatencyLog};
 pub use ledger::{Ledger, Totals};
-pub use scene::Peer;
+pub use loss_causes::{LossCause, explained_cause};
+pub use scene::{Peer, Scene};
 pub use snapshot::{Downtime, Snapshot};
+pub use tracker::Tracker;
 
 use crate::database::{HISTORY_ROOT, Key};
 use std::time::Duration;

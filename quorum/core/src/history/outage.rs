@@ -120,14 +120,14 @@ impl Outage {
     /// Adopts a failure that `other` has seen during the same planned interruption. The node that
     /// knows the start best is not the one on which the group then fails.
     pub(super) fn adopt_failure(&mut self, other: &Self) -> bool {
-        let is_news = matches!(self.kind, Kind::Move | Kind::Restart)
+        let is_new = matches!(self.kind, Kind::Move | Kind::Restart)
             && (other.kind, other.is_escalated) == (Kind::Failure, true)
             && other.assignment == self.assignment;
-        if is_news {
+        if is_new {
             (self.kind, self.cause) = (other.kind, other.cause.clone());
             (self.inferred_from, self.is_escalated) = (None, true);
         }
-        is_news
+        is_new
     }
 
     /// Turns a planned interruption that no node was left to complete into a cluster outage.

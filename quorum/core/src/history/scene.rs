@@ -6,7 +6,7 @@ use crate::Instant;
 use crate::database::Database;
 use crate::ids::{Incarnation, NodeNumber};
 use crate::membership::Lease;
-use crate::node::internal::NodeReport;
+use crate::node::NodeReport;
 use crate::reach::Reach;
 use crate::resource::{GroupReport, GroupStage, State};
 use crate::views::Group;
@@ -81,7 +81,7 @@ impl<'a> Scene<'a> {
     pub(super) fn is_shutting_down(&self) -> bool {
         let mut nodes = self.database.views().nodes.values();
         nodes.clone().any(|node| node.leaving)
-            && nodes.all(|node| node.leaving || node.life.is_none())
+            && nodes.all(|node| node.leaving || node.incarnation.is_none())
     }
 
     pub(super) fn host(&self, group: &Group) -> Option<NodeNumber> {
@@ -95,9 +95,9 @@ impl<'a> Scene<'a> {
     /// Returns the incarnations that the log names, of the peers that have restarted since.
     pub(super) fn ended_incarnations(&self) -> Ended {
         let nodes = self.database.views().nodes.values();
-        let logged = nodes.filter_map(|node| Some((node.number, node.life?)));
-        let has_ended = |(node, life): &(NodeNumber, Incarnation)| {
-            (self.peers.get(node)).is_some_and(|peer| peer.incarnation != *life)
+        let logged = nodes.filter_map(|node| Some((node.number, node.incarnation?)));
+        let has_ended = |(node, incarnation): &(NodeNumber, Incarnation)| {
+            (self.peers.get(node)).is_some_and(|peer| peer.incarnation != *incarnation)
         };
         logged.filter(has_ended).collect()
     }
@@ -130,7 +130,8 @@ impl<'a> Scene<'a> {
         };
         let state = self.states.get(&host);
         if host != self.me {
-            let is_same = |peer: &&Peer| state.is_none_or(|state| state.life == peer.incarnation);
+            let is_same =
+                |peer: &&Peer| state.is_none_or(|state| state.incarnation == peer.incarnation);
             match self.peers.get(&host).filter(is_same) {
                 None => return Sight::Lost,
                 Some(peer) if !peer.is_member && !self.has_lease() => return Sight::Unknown,

@@ -87,7 +87,7 @@ impl Tracker {
         Snapshot {
             at: scene.now(),
             wall_ms: scene.wall_ms,
-            state: (scene.states.get(&scene.me)).map(|state| (state.life, state.number)),
+            state: (scene.states.get(&scene.me)).map(|state| (state.incarnation, state.number)),
             outages: outages.collect(),
             is_current: scene.is_current() && behind_since.is_none(),
             lag_ms: behind_since.map_or(0, |since| elapsed(since, scene.now())),
@@ -172,10 +172,10 @@ impl Tracker {
             });
             let (better, is_confirmed) = match (self.tracks.get(&group.name), theirs) {
                 (Some(Track::Up(was)), Some(theirs)) => {
-                    let is_news = scene.host(group) == Some(from)
+                    let is_new = scene.host(group) == Some(from)
                         && theirs.is_first_hand
                         && theirs.assignment == was.assignment;
-                    (is_news.then_some(theirs), false)
+                    (is_new.then_some(theirs), false)
                 }
                 (Some(Track::Down(ours)), Some(theirs)) => {
                     (combine(ours, theirs, slack), ours.is_confirmed)

@@ -7,7 +7,6 @@ use super::outage::{Outage, shorten};
 use super::scene::{Peer, Scene, Sight, has_recovered};
 use super::{Entry, Kind, Millis, Precision, ROOT, Update, elapsed, millis};
 use crate::ids::{Incarnation, NodeNumber, Position};
-use crate::level::Level;
 use crate::resource::{GroupReport, GroupStage, Unit};
 use crate::timers::Timed;
 use crate::times::ClusterTimes;
@@ -68,7 +67,6 @@ struct Conditions {
     has_lease: bool,
     is_current: bool,
     is_stopped: bool,
-    has_level: bool,
 }
 
 impl Conditions {
@@ -148,7 +146,7 @@ impl Tracker {
     }
 
     /// Records when this node's lease ends. Every renewal must be recorded or observed.
-    pub fn on_lease(&mut self, at: Instant, runs_until: Instant) {
+    pub(crate) fn on_lease(&mut self, at: Instant, runs_until: Instant) {
         let [at, end] = [at, runs_until].map(|time| millis(time.elapsed_since_zero()));
         self.onset.hearing.advance(at);
         self.onset.follow_lease(at, end);
@@ -239,7 +237,8 @@ impl Tracker {
     }
 
     /// Returns whether something that no scene shows has changed since the last observation.
-    pub(super) fn has_changed(&self) -> bool {
+    #[must_use]
+    pub fn has_changed(&self) -> bool {
         let (hearing, observed) = (&self.onset.hearing, self.conditions.as_ref());
         hearing.has_changed() || observed.is_none_or(|one| one.attention != hearing.attention())
     }
@@ -345,14 +344,13 @@ impl Tracker {
             reporters: scene
                 .states
                 .iter()
-                .map(|(node, state)| (*node, state.life))
+                .map(|(node, state)| (*node, state.incarnation))
                 .collect(),
             attention: self.onset.hearing.attention(),
             is_owner: scene.is_owner,
             has_lease: scene.has_lease(),
             is_current: scene.is_current(),
             is_stopped: views.cluster.stopped,
-            has_level: views.cluster.has_level(Level::THREE),
         };
         // At the first observation, all groups count as changed.
         if let Some(before) = self
@@ -360,9 +358,7 @@ impl Tracker {
             .take()
             .filter(|before| *before != conditions)
         {
-            if (before.is_stopped, before.has_level)
-                != (conditions.is_stopped, conditions.has_level)
-            {
+            if before.is_stopped != conditions.is_stopped {
                 changed.extend(views.groups.keys().cloned());
             }
             let nodes = views
@@ -439,7 +435,7 @@ impl Tracker {
                 self.returned.extend(scene.peers.keys());
             } else if let Some(state) = scene.states.get(&host) {
                 self.silent
-                    .insert(host, (scene.now(), (state.life, state.number)));
+                    .insert(host, (scene.now(), (state.incarnation, state.number)));
             }
         }
         Some(outage)
@@ -453,13 +449,14 @@ impl Tracker {
             return false;
         };
         let announced = self.announced.get(host);
-        announced.is_some_and(|&(life, number)| state.life == life && state.number < number)
-            || self.silent.get(host).is_some_and(|&(since, reported)| {
-                reported == (state.life, state.number)
-                    && outage.kind == Kind::NodeLost
-                    && scene.now() - since > millis(self.onset.times.lease)
-                    && self.onset.surveyed_up_at(group) < Some(since)
-            })
+        announced.is_some_and(|&(incarnation, number)| {
+            state.incarnation == incarnation && state.number < number
+        }) || self.silent.get(host).is_some_and(|&(since, reported)| {
+            reported == (state.incarnation, state.number)
+                && outage.kind == Kind::NodeLost
+                && scene.now() - since > millis(self.onset.times.lease)
+                && self.onset.surveyed_up_at(group) < Some(since)
+        })
     }
 
     fn up(
@@ -471,7 +468,7 @@ impl Tracker {
     ) -> Track {
         let key = || format!("{ROOT}/{}", group.name);
         if scene.is_local(group) && scene.database.get(&key()).is_none() {
-            self.emit(scene, group, Update::Begin(scene.wall_ms));
+            self.emit(group, Update::Begin(scene.wall_ms));
         }
         Track::Up(Serving::new(group, report, since))
     }
@@ -564,7 +561,7 @@ impl Tracker {
             }
             self.record(scene, group, outage, &outcome);
         } else if outage.kind == Kind::Freeze {
-            self.emit(scene, group, Update::Survived(outage.assignment));
+            self.emit(group, Update::Survived(outage.assignment));
         }
     }
 
@@ -581,14 +578,12 @@ impl Tracker {
                 (Some(_), Precision::Exact) => entry.precision = Precision::AtMost,
                 (Some(_), Precision::AtMost) | (None, _) => {}
             }
-            self.emit(scene, group, Update::Outage(entry));
+            self.emit(group, Update::Outage(entry));
         }
     }
 
-    fn emit(&mut self, scene: &Scene<'_>, group: &Group, update: Update) {
-        if scene.database.views().cluster.has_level(Level::THREE) {
-            self.updates.push((group.name.clone(), update));
-        }
+    fn emit(&mut self, group: &Group, update: Update) {
+        self.updates.push((group.name.clone(), update));
     }
 }
 

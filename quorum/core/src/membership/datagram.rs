@@ -20,7 +20,7 @@ pub struct Datagram {
     pub from: NodeNumber,
     /// The sender's incarnation.
     #[n(2)]
-    pub life: Incarnation,
+    pub incarnation: Incarnation,
     /// The highest epoch that the sender has seen.
     #[n(3)]
     pub epoch: Epoch,
@@ -35,7 +35,6 @@ pub struct Datagram {
 
 /// The payload of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Encode, Decode)]
-#[non_exhaustive]
 pub enum Body {
     /// A liveness signal. An owner's heartbeat also requests a `Promise` in reply.
     #[n(0)]
@@ -73,7 +72,7 @@ pub struct Heartbeat {
 pub struct HeartbeatId {
     /// The sender's incarnation.
     #[n(0)]
-    pub life: Incarnation,
+    pub incarnation: Incarnation,
     /// The heartbeat's number.
     #[n(1)]
     pub number: u64,
@@ -81,7 +80,6 @@ pub struct HeartbeatId {
 
 /// The state that a node announces in its heartbeats.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Encode, Decode)]
-#[non_exhaustive]
 pub enum AnnouncedState {
     /// The node is searching for its cluster.
     #[n(0)]
@@ -102,17 +100,15 @@ pub enum AnnouncedState {
     /// restarts.
     #[n(5)]
     Leaves,
-    /// The node recognises this owner but has missed the owner's last lease grant. Sent at protocol
-    /// level 2 and above, so that the first challenger already knows how many nodes have lost
-    /// contact with the owner.
+    /// The node recognises this owner but has missed the owner's last lease grant. The first
+    /// challenger thereby already knows how many nodes have lost contact with the owner.
     #[n(6)]
     Overdue(#[n(0)] NodeNumber),
     /// The node is handing the quorum disk to the other side of a partition. Members on its own
-    /// side must not take the disk. Sent at protocol level 2 and above.
+    /// side must not take the disk.
     #[n(7)]
     GaveWay,
-    /// The node has stopped defending the quorum disk, because it cannot write the log. Sent at
-    /// protocol level 4 and above.
+    /// The node has stopped defending the quorum disk, because it cannot write the log.
     #[n(8)]
     CannotWrite,
 }
@@ -222,7 +218,7 @@ impl Datagram {
         bytes
     }
 
-    /// Encodes the message and appends the sender's level. Programs of level 1 ignore that suffix.
+    /// Encodes the message and appends the sender's level.
     #[must_use]
     pub fn to_bytes_with_level(&self, level: Level) -> Vec<u8> {
         let mut bytes = self.to_bytes();
@@ -243,7 +239,7 @@ impl Datagram {
     ///
     /// # Errors
     /// If the input is too long or malformed, or has another version or an implausible epoch.
-    pub fn from_bytes_with_level(bytes: &[u8]) -> Result<(Self, Level), DatagramError> {
+    pub(crate) fn from_bytes_with_level(bytes: &[u8]) -> Result<(Self, Level), DatagramError> {
         Self::decode_prefix(bytes, Self::BYTES_MAX).map(|(datagram, level, _)| (datagram, level))
     }
 
@@ -265,7 +261,7 @@ impl Datagram {
         let datagram: Self =
             (decoder.decode()).map_err(|why| DatagramError::Form(why.to_string()))?;
         datagram.check_epochs()?;
-        let level = decoder.u32().map_or(Level::ONE, Level::new);
+        let level = decoder.u32().map_or(Level::default(), Level::new);
         Ok((datagram, level, decoder))
     }
 
@@ -297,13 +293,13 @@ pub(super) mod tests {
             place: u64::MAX,
         };
         let heard = HeartbeatId {
-            life: Incarnation(u64::MAX),
+            incarnation: Incarnation(u64::MAX),
             number: u64::MAX,
         };
         Datagram {
             cluster: ClusterId([0xff; 16]),
             from: NodeNumber(255),
-            life: Incarnation(u64::MAX),
+            incarnation: Incarnation(u64::MAX),
             epoch: EPOCH_MAX,
             body: Body::Heartbeat(Heartbeat {
                 number: u64::MAX,
@@ -337,7 +333,7 @@ pub(super) mod tests {
         assert!(with_level.starts_with(&plain));
         let read = Datagram::from_bytes_with_level;
         assert_eq!(read(&with_level), Ok((longest_datagram(), seven)));
-        assert_eq!(read(&plain), Ok((longest_datagram(), Level::ONE)));
+        assert_eq!(read(&plain), Ok((longest_datagram(), Level::default())));
     }
 
     #[test]

@@ -7,7 +7,6 @@ use std::fmt;
 
 /// An action for the driver.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 #[expect(
     clippy::large_enum_variant,
     reason = "the type is `Copy`, so it cannot hold a box"
@@ -51,7 +50,6 @@ pub enum Output {
     /// An event for operators.
     Event(MembershipEvent),
     /// Like [`Self::Send`], for a heartbeat with a trailer.
-    #[doc(hidden)]
     SendPacket {
         /// The recipient.
         to: NodeNumber,
@@ -62,7 +60,6 @@ pub enum Output {
 
 /// A membership event for operators.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum MembershipEvent {
     /// The regroup has reached this stage, as seen by this node.
     Regroup(Stage),
@@ -87,7 +84,6 @@ pub enum MembershipEvent {
 
 /// Why the owner is suspected.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum Suspicion {
     /// The owner is unreachable.
     Silent,

@@ -3,7 +3,7 @@
 quorum_protocol::guards! {
     // Validity of grants.
     /// A lease grant is valid only for the node incarnation to which it was issued.
-    GrantNamesLife,
+    GrantNamesIncarnation,
     /// A lease counts from when the heartbeat was sent, not from when the grant arrived.
     TimeBeginsAtSending,
     /// A lease is shortened by the age of the owner's proof of disk ownership.
@@ -37,7 +37,7 @@ quorum_protocol::guards! {
     /// A new owner does not lead until every earlier owner is certain to have stopped leading.
     OrdersWait,
     /// When a node leaves, the owner cancels only the leases granted to the leaving incarnation.
-    LeavingNamesLife,
+    LeavingNamesIncarnation,
     /// An expelled node gets no grant.
     ExpelledNodesGetNone,
 
@@ -63,7 +63,7 @@ quorum_protocol::guards! {
     /// For one minute after a node is removed from the database, promises do not extend any lease.
     RemovedNodesAreMissed,
     /// A promise is valid only for the incarnation that requested it.
-    PromiseNamesLife,
+    PromiseNamesIncarnation,
     /// A lease based on `Promise` replies only lets running groups continue. It does not allow
     /// starting groups or serving reads.
     PromisesGiveTimeAlone,

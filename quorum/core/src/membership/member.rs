@@ -22,8 +22,8 @@ impl Membership {
     /// Handles an owner's reply to a heartbeat. The lease starts at the heartbeat's send time, and
     /// is shortened by the age of the owner's proof of disk ownership.
     pub(super) fn on_grant(&mut self, now: Instant, from: NodeNumber, grant: &Grant) {
-        let mine =
-            grant.answers.life == self.incarnation || !self.is_enabled(Guard::GrantNamesLife);
+        let mine = grant.answers.incarnation == self.incarnation
+            || !self.is_enabled(Guard::GrantNamesIncarnation);
         if !mine || self.leaving {
             return;
         }

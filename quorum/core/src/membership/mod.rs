@@ -67,19 +67,17 @@ mod sweep;
 mod thaw;
 
 pub(crate) use absence::MarkChange;
-#[doc(hidden)]
 pub use absence_guards::{Guard as AbsenceGuard, Guards as AbsenceGuards};
 pub use datagram::{
     Age, AnnouncedState, Body, Datagram, DatagramError, Grant, Heartbeat, HeartbeatId, Promise,
 };
 pub use event::{MembershipEvent, Output, Stage, Suspicion};
-#[doc(hidden)]
 pub use guards::{Guard, Guards};
 pub use lease::Lease;
 pub use lease_table::LeaseTable;
 pub use owner::DiskStatusUpdate;
-#[doc(hidden)]
 pub use packet::Packet;
+pub use peer_search::{FoundAddresses, PeerSearch};
 pub use peers::PeerView;
 pub(crate) use promises::WRITE_BACK_DELAY;
 
@@ -96,8 +94,6 @@ use quorum_disk::QuorumDisk;
 use star::Star;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use succession::Succession;
-
-crate::compat::aliases!(membership);
 
 /// A node's status in the database.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -170,7 +166,6 @@ pub struct Membership {
     star: Star,
     calls: Calls,
     quorum_disk: QuorumDisk,
-    uses_sides: bool,
     leaving: bool,
     stage: Option<Stage>,
     outputs: VecDeque<Output>,
@@ -186,14 +181,14 @@ impl Membership {
     pub fn new(
         cluster: ClusterId,
         me: NodeNumber,
-        life: Incarnation,
+        incarnation: Incarnation,
         times: ClusterTimes,
         now: Instant,
     ) -> Self {
         Self {
             cluster,
             me,
-            incarnation: life,
+            incarnation,
             times,
             guards: Guards::ALL_ON,
             nodes: BTreeMap::new(),
@@ -214,7 +209,6 @@ impl Membership {
             term: None,
             succession: Succession::new(times.discovery),
             quorum_disk: QuorumDisk::default(),
-            uses_sides: false,
             round: giving_way::Round::default(),
             star: Star::default(),
             calls: Calls::default(),
@@ -225,7 +219,6 @@ impl Membership {
     }
 
     /// Replaces the guards, to test that a disabled guard is detected.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_guards(self, guards: Guards) -> Self {
         Self { guards, ..self }
@@ -520,7 +513,7 @@ impl Membership {
         Datagram {
             cluster: self.cluster,
             from: self.me,
-            life: self.incarnation,
+            incarnation: self.incarnation,
             epoch: self.epoch,
             body,
             disk_since: self.announced_disk_since(),

@@ -308,7 +308,7 @@ impl Membership {
     /// Records that this incarnation of `node` has stopped all its groups and accepts no more lease
     /// grants.
     pub(super) fn on_node_left(&mut self, node: NodeNumber, incarnation: Incarnation) {
-        let any_incarnation = !self.is_enabled(Guard::LeavingNamesLife);
+        let any_incarnation = !self.is_enabled(Guard::LeavingNamesIncarnation);
         if let Some(term) = &mut self.term {
             term.book
                 .record_departure(node, incarnation, any_incarnation);
@@ -385,7 +385,8 @@ impl Membership {
         if self.is_enabled(Guard::GrantsAreBooked)
             && let Some(term) = &mut self.term
         {
-            term.book.record_grant(to, answers.life, runs_end, acts_end);
+            term.book
+                .record_grant(to, answers.incarnation, runs_end, acts_end);
         }
         Some(grant)
     }

@@ -141,7 +141,7 @@ mod tests {
 
     fn longest_packet(epoch: Epoch) -> Packet {
         let answers = HeartbeatId {
-            life: Incarnation(u64::MAX),
+            incarnation: Incarnation(u64::MAX),
             number: u64::MAX,
         };
         let (all, place) = ((0..=u8::MAX).map(NodeNumber).collect(), u64::MAX);
@@ -172,25 +172,25 @@ mod tests {
     #[test]
     fn the_longest_packet_round_trips_and_a_truncated_trailer_is_ignored() {
         let packet = longest_packet(Epoch(1 << 48));
-        let bytes = packet.to_bytes(Level::THREE);
-        assert_eq!(Packet::from_bytes(&bytes), Ok((packet, Level::THREE)));
+        let bytes = packet.to_bytes(Level::NEWEST);
+        assert_eq!(Packet::from_bytes(&bytes), Ok((packet, Level::NEWEST)));
         let plain = Packet::from(packet.datagram);
-        for length in plain.to_bytes(Level::THREE).len()..bytes.len() {
+        for length in plain.to_bytes(Level::NEWEST).len()..bytes.len() {
             let decoded = Packet::from_bytes(&bytes[..length]);
-            assert_eq!(decoded, Ok((plain, Level::THREE)));
+            assert_eq!(decoded, Ok((plain, Level::NEWEST)));
         }
     }
 
     #[test]
     fn an_implausible_epoch_in_the_trailer_is_rejected() {
-        let bytes = longest_packet(Epoch(u64::MAX)).to_bytes(Level::THREE);
+        let bytes = longest_packet(Epoch(u64::MAX)).to_bytes(Level::NEWEST);
         assert_eq!(Packet::from_bytes(&bytes), Err(DatagramError::Epoch));
     }
 
     #[test]
     fn a_decoder_without_trailers_reads_the_heartbeat() {
         let (datagram, trailer) = (longest_datagram(), Some(Trailer::default()));
-        let bytes = Packet { datagram, trailer }.to_bytes(Level::THREE);
+        let bytes = Packet { datagram, trailer }.to_bytes(Level::NEWEST);
         assert_eq!(Datagram::from_bytes(&bytes), Ok(datagram));
     }
 }

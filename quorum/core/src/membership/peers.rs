@@ -12,12 +12,11 @@ use std::time::Duration;
 
 /// This node's view of a peer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct PeerView {
     /// The peer's number.
     pub node: NodeNumber,
     /// The peer's last known incarnation.
-    pub life: Option<Incarnation>,
+    pub incarnation: Option<Incarnation>,
     /// Whether the peer's heartbeats are arriving, here or at a node whose roster lists it.
     pub heard: bool,
     /// Whether the peer is reachable, and the direct link to it is not known to be broken.
@@ -175,7 +174,9 @@ impl Peer {
         listen_time: ListenTime,
     ) -> bool {
         let (datagram, trailer) = (&packet.datagram, packet.trailer.as_ref());
-        let same = self.last.filter(|last| last.life == datagram.life);
+        let same = self
+            .last
+            .filter(|last| last.incarnation == datagram.incarnation);
         if same.is_some_and(|last| last.number > heartbeat.number) {
             return false;
         }
@@ -184,16 +185,16 @@ impl Peer {
             self.acknowledged = None;
         }
         self.last = Some(HeartbeatId {
-            life: datagram.life,
+            incarnation: datagram.incarnation,
             number: heartbeat.number,
         });
         self.heard_at = listen_time;
         self.says = heartbeat.says;
         self.applied = heartbeat.applied;
         self.disk_since = datagram.disk_since;
-        let mine = heartbeat.heard.filter(|heard| heard.life == me);
+        let mine = heartbeat.heard.filter(|heard| heard.incarnation == me);
         self.acknowledged = self.acknowledged.max(mine.map(|heard| heard.number));
-        self.incarnation = Some(datagram.life);
+        self.incarnation = Some(datagram.incarnation);
         (self.is_in_star, self.awaits_grant_since) = (trailer.is_some(), None);
         self.tries = trailer.map_or(0, |trailer| trailer.tries);
         let calling_since = self.calling_since.filter(|_| self.reachable);
@@ -244,7 +245,7 @@ impl Membership {
         let is_cut_off = peer.probe.is_some_and(|probe| self.has_timed_out(probe));
         PeerView {
             node,
-            life: peer.incarnation,
+            incarnation: peer.incarnation,
             heard: peer.is_heard,
             has_link: peer.is_heard && !is_cut_off,
             since: peer.since,
@@ -293,14 +294,14 @@ impl Membership {
         let is_new = self.record_heartbeat(packet, heartbeat);
         self.on_peer_state(now, from, heartbeat.says);
         let answers = HeartbeatId {
-            life: datagram.life,
+            incarnation: datagram.incarnation,
             number: heartbeat.number,
         };
         if heartbeat.asks {
             self.send_promise(now, from, answers);
         }
         if heartbeat.says == AnnouncedState::Leaves {
-            self.on_node_left(from, datagram.life);
+            self.on_node_left(from, datagram.incarnation);
         } else {
             self.grant_lease(now, from, answers);
         }

@@ -38,7 +38,9 @@ impl Membership {
 
     /// Handles a peer's promise.
     pub(super) fn on_promise(&mut self, now: Instant, reply: &Datagram, promise: &Promise) {
-        if promise.answers.life != self.incarnation && self.is_enabled(Guard::PromiseNamesLife) {
+        if promise.answers.incarnation != self.incarnation
+            && self.is_enabled(Guard::PromiseNamesIncarnation)
+        {
             return;
         }
         let asked = self.beats.sent_at(promise.answers.number);

@@ -5,21 +5,16 @@
 //! both directions. Otherwise two nodes on one-way links could each count a majority, and the disk
 //! would pass back and forth.
 //!
-//! These rules need protocol level 2. They do not work under SCSI-2, which has no reservation keys
-//! to carry the result.
+//! These rules do not work under SCSI-2, which has no reservation keys to carry the result.
 
 use super::{AnnouncedState, Membership, NodeStanding};
 use crate::Instant;
 use crate::ids::{Mode, NodeNumber};
 
 impl Membership {
-    /// Enables the partition rules if the cluster's protocol level supports them.
-    pub(crate) fn enable_partition_rules(&mut self, has_level: bool) {
-        self.uses_sides = has_level && self.times.mode == Mode::Persistent;
-    }
-
-    pub(crate) const fn uses_partition_rules(&self) -> bool {
-        self.uses_sides
+    /// Returns whether keys can carry the marks of a side, which SCSI-2 has no room for.
+    pub(crate) fn uses_partition_rules(&self) -> bool {
+        self.times.mode == Mode::Persistent
     }
 
     /// The nodes on this node's side, including itself.
@@ -32,7 +27,7 @@ impl Membership {
     /// Whether this node's side has more than half of all nodes.
     pub(crate) fn has_majority(&self) -> bool {
         let all = self.nodes.keys().filter(|node| self.is_counted(**node));
-        self.uses_sides && self.nodes_on_own_side().count() * 2 > all.count()
+        self.uses_partition_rules() && self.nodes_on_own_side().count() * 2 > all.count()
     }
 
     /// Whether the owner has fallen silent, and the other nodes are enough to form a better side
@@ -45,7 +40,7 @@ impl Membership {
     /// Whether the peers that may be on another side are more than half of all nodes.
     pub(crate) fn is_majority_silent(&self, now: Instant) -> bool {
         let all = self.nodes.keys().filter(|node| self.is_counted(**node));
-        self.uses_sides && self.silent_peers_since(now).count() * 2 > all.count()
+        self.uses_partition_rules() && self.silent_peers_since(now).count() * 2 > all.count()
     }
 
     /// For each peer that is silent without having left, the time at which it was suspected. That

@@ -5,8 +5,8 @@
 //!         ◄─────────────────── reply: heartbeat, promise ───────────────────
 //! ```
 //!
-//! Small clusters, and clusters below level 3, use a full mesh instead: every node sends heartbeats
-//! to every other, and grants and promises are separate datagrams.
+//! Small clusters use a full mesh instead: every node sends heartbeats to every other, and
+//! grants and promises are separate datagrams.
 //!
 //! Each node chooses by its own replica, so both kinds can be in one cluster. A node in a star
 //! treats a peer whose heartbeats have no trailer as in a mesh. Leases follow the same rules in
@@ -28,7 +28,6 @@ const MESH_NODES_MAX: usize = 5;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Star {
-    has_level: bool,
     /// Whether the driver delivers trailers.
     has_packets: bool,
     /// When this node began to send to all peers, as the owner or as a caller.
@@ -42,18 +41,13 @@ pub(super) struct Star {
 }
 
 impl Membership {
-    /// Allows the star if the cluster's protocol level supports it.
-    pub(crate) const fn enable_star(&mut self, has_level: bool) {
-        self.star.has_level = has_level;
-    }
-
     /// Records that the driver delivers trailers, without which there is no star.
     pub(crate) const fn enable_packets(&mut self) {
         self.star.has_packets = true;
     }
 
     pub(crate) fn is_star(&self) -> bool {
-        self.star.has_level && self.star.has_packets && self.nodes.len() > MESH_NODES_MAX
+        self.star.has_packets && self.nodes.len() > MESH_NODES_MAX
     }
 
     /// Returns whether this node exchanges heartbeats with every peer that it reaches.
@@ -84,7 +78,7 @@ impl Membership {
     ) {
         let from = packet.datagram.from;
         let answers = HeartbeatId {
-            life: packet.datagram.life,
+            incarnation: packet.datagram.incarnation,
             number: heartbeat.number,
         };
         let is_new = self.record_heartbeat(packet, heartbeat);
@@ -122,7 +116,7 @@ impl Membership {
         }
         let leaves = heartbeat.says == AnnouncedState::Leaves;
         if leaves {
-            self.on_node_left(from, answers.life);
+            self.on_node_left(from, answers.incarnation);
         } else if trailer.purpose != Purpose::Renewal {
             self.grant_lease(now, from, answers);
         }

@@ -9,8 +9,8 @@
 //! After a hand-over, the heir that the log names goes first. The owner's announcement can overtake
 //! that record, so a node that is behind waits for its changes before it contends.
 //!
-//! At protocol level 2 and above, an owner that sends heartbeats but grants no leases counts as
-//! unreachable. It may be unable to receive messages.
+//! An owner that sends heartbeats but grants no leases counts as unreachable. It may be unable to
+//! receive messages.
 //!
 //! After a power cut no groups are running, but no node can know that. An owner may be cut off from
 //! the network, and may have been alive a moment ago. The only way to find out is to register a
@@ -172,7 +172,7 @@ impl Membership {
     }
 
     /// Records that this node is about to yield the disk because it is cut off from the network.
-    pub const fn record_yield_intent(&mut self) {
+    pub(crate) const fn record_yield_intent(&mut self) {
         self.succession.gives_way = Some(YIELD_BACKOFF);
     }
 
@@ -197,7 +197,7 @@ impl Membership {
     /// Returns whether the last lease grant is older than half the suspicion timeout.
     pub(super) fn is_grant_overdue(&self) -> bool {
         let is_old = |at| self.listen_clock.time().since(at) > self.times.suspicion() / 2;
-        self.uses_sides && self.succession.granted_at.is_some_and(is_old)
+        self.uses_partition_rules() && self.succession.granted_at.is_some_and(is_old)
     }
 
     /// Restarts discovery when this node is allowed to use the disk again.
@@ -297,7 +297,7 @@ impl Membership {
                 let is_known = self.succession.owner == Some(from);
                 let is_young = proof.span() <= self.times.suspect_proof_age();
                 // Only a lease grant proves that this node's messages reach the owner.
-                if !(self.uses_sides && is_known && is_young) {
+                if !(self.uses_partition_rules() && is_known && is_young) {
                     self.on_owner_message(now, from, proof);
                 } else if self.stops_calling_for(from) {
                     self.succession.granted_at = None;
@@ -490,7 +490,7 @@ impl Membership {
         }
         // Nodes on the other side of a partition do not contend for this side, even if their
         // heartbeats arrive.
-        let is_split = self.uses_sides && self.succession.why == Suspicion::Silent;
+        let is_split = self.uses_partition_rules() && self.succession.why == Suspicion::Silent;
         let peers = self.peers.iter().filter(|(node, peer)| {
             peer.takes_part()
                 && self.has_disk(**node)

@@ -35,9 +35,11 @@ impl Membership {
         };
         let is_proved = !term.over && now < term.proof + self.times.arbitration.self_stop;
         match term.unbroken.get_mut(&reply.from) {
-            Some((incarnation, last)) if *incarnation == reply.life => *last = asked.max(*last),
+            Some((incarnation, last)) if *incarnation == reply.incarnation => {
+                *last = asked.max(*last);
+            }
             _ if is_proved => {
-                term.unbroken.insert(reply.from, (reply.life, asked));
+                term.unbroken.insert(reply.from, (reply.incarnation, asked));
             }
             _ => {}
         }

@@ -3,7 +3,6 @@
 //! `membership/absence.rs` has the rules.
 
 use super::planning::next_position;
-use super::reporting::Reporting;
 use super::{Node, Now};
 use crate::Instant;
 use crate::database::Database;
@@ -18,7 +17,6 @@ const SMALL_CLUSTER_MAX: usize = 5;
 /// The number of nodes that contend first when the owner fails.
 const SUCCESSORS: usize = 2;
 
-#[doc(hidden)]
 impl Node {
     /// Replaces the guards of absence marks, to test that a disabled guard is detected.
     pub const fn set_absence_guards(&mut self, guards: AbsenceGuards) {
@@ -37,7 +35,7 @@ impl Node {
         let own_place = (membership.is_marked_absent(self.me), self.me);
         let ahead = nodes.values().filter(|node| {
             let is_owner = Some(node.number) == membership.last_owner();
-            let is_in_line = node.has_disk && node.life.is_some() && !is_owner;
+            let is_in_line = node.has_disk && node.incarnation.is_some() && !is_owner;
             is_in_line && (node.absence.is_some(), node.number) < own_place
         });
         self.uses_disk() && ahead.take(SUCCESSORS).count() < SUCCESSORS
@@ -143,7 +141,7 @@ impl Node {
 }
 
 /// Records that the nodes with `disk=no` reach no quorum disk, so that no forecast relies on them.
-pub(super) fn add_disk_gaps(views: &views::Views, seen: &mut Facts<'_>) {
+pub(super) fn add_disk_gaps(views: &views::Views, seen: &mut Facts) {
     let cluster = &views.cluster;
     for node in views.nodes.values().filter(|node| !node.has_disk) {
         let Some(observed) = seen.nodes.get_mut(&node.name) else {

@@ -49,7 +49,13 @@ impl Node {
             // A member reports a missing connection to another member as a gap.
             let answers = is_linked && !self.unanswered.contains(&from);
             let is_linked = answers || self.term.is_none();
-            self.update_backlog(now.at, (from, peer.life), peer.applied, own, is_linked);
+            self.update_backlog(
+                now.at,
+                (from, peer.incarnation),
+                peer.applied,
+                own,
+                is_linked,
+            );
         }
         if self.relies_on_rosters() {
             // Only the owner sees the other members' positions often enough.
@@ -149,7 +155,7 @@ impl Node {
 
     /// Marks the lagging members for the planner, including those that have lost their lease as a
     /// result.
-    pub(super) fn mark_lagging(&self, now: Instant, seen: &mut placement::Facts<'_>) {
+    pub(super) fn mark_lagging(&self, now: Instant, seen: &mut placement::Facts) {
         for number in self.lagging(now) {
             let Some(node) = self
                 .name_of(number)
@@ -159,7 +165,7 @@ impl Node {
             };
             node.faults.is_lagging = true;
             if node.end_is_over {
-                (node.member, node.life) = (false, None);
+                (node.member, node.incarnation) = (false, None);
             }
         }
     }

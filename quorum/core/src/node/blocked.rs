@@ -82,7 +82,11 @@ impl Node {
         let no_replies = AgentReplies::default();
         for other in self.membership.others().filter(|other| other.member) {
             let state = self.states.all.get(&other.node);
-            let state = state.filter(|state| other.life.is_none_or(|life| life == state.life));
+            let state = state.filter(|state| {
+                other
+                    .incarnation
+                    .is_none_or(|incarnation| incarnation == state.incarnation)
+            });
             // A node that has just joined has yet to send its first report.
             let Some(agents) = state.map_or(Some(&no_replies), |one| one.findings.agents.as_ref())
             else {

@@ -42,7 +42,7 @@ impl Node {
         // preferable to polling, because a replica read from the log has no individual records to
         // send to watchers. A node without a replica polls sooner, since it does not even know
         // whether it may contend.
-        let is_blank = self.copy().position() == Position::START;
+        let is_blank = self.replica().position() == Position::START;
         let pause = self.times.discovery * if is_blank { 1 } else { 5 };
         let first = PollSchedule {
             at: now.at + pause,
@@ -68,19 +68,19 @@ impl Node {
             members.truncate(POLLED_PEERS_MAX);
         }
         if !members.is_empty() {
-            let wants = ReplicationMessage::Want(self.copy().database().standing());
-            self.push(Output::Message(members, Message::Parcel(wants)));
+            let wants = ReplicationMessage::Want(self.replica().database().standing());
+            self.push(Output::Message(members, Message::Replication(wants)));
         }
     }
 
     /// Asks a node that has parked the disk for the changes that may name its heir. It has not sent
     /// them if its term was too short to learn this node's position.
     pub(super) fn request_last_changes(&mut self, owner: NodeNumber) {
-        let own = self.copy().database().standing();
+        let own = self.replica().database().standing();
         let peer = self.membership.peer(owner);
         if peer.is_some_and(|peer| peer.applied > own.position) {
             let wants = ReplicationMessage::Want(own);
-            self.push(Output::Message(vec![owner], Message::Parcel(wants)));
+            self.push(Output::Message(vec![owner], Message::Replication(wants)));
         }
     }
 
@@ -90,7 +90,7 @@ impl Node {
         if let Some(term) = &mut self.term {
             term.has_asked_peers = true;
         }
-        let own = self.copy().position();
+        let own = self.replica().position();
         let mut ahead = Vec::from_iter(self.membership.others());
         ahead.retain(|peer| peer.applied > own && self.links.contains(&peer.node));
         ahead.sort_by_key(|peer| peer.applied);
@@ -102,7 +102,7 @@ impl Node {
 
     /// Handles the database read from the quorum disk's log, regardless of which node owns the
     /// disk.
-    pub fn log_seen(&mut self, now: Now, log: Database) {
+    pub(crate) fn log_seen(&mut self, now: Now, log: Database) {
         let seeks = self.membership.role(now.at) == Role::Seeking;
         let is_ours = log.cluster() == Some(self.cluster);
         // The disk from before a recovery may still be readable. Adopting its log would make this
@@ -112,8 +112,8 @@ impl Node {
                 .knows_recovery_after(log.views().cluster.disk_since)
         };
         match &mut self.local_replica {
-            LocalReplica::Follower(copy) if seeks && is_ours && !is_superseded() => {
-                if let Some(aside) = copy.catch_up(log) {
+            LocalReplica::Follower(replica) if seeks && is_ours && !is_superseded() => {
+                if let Some(aside) = replica.catch_up(log) {
                     self.set_replica_aside(now, aside);
                 }
             }

@@ -12,16 +12,13 @@
 //! * The owner drops a request that quotes another incarnation's clock, or a time more than
 //!   [`VALIDITY`] ago. No clocks of different hosts are compared.
 //! * The owner refuses a request whose [premise](super::premise) differs from its own.
-//!
-//! Below level 5 the owner may not know these messages. The sender then checks the premise itself.
 
 use super::local_replica::LocalReplica;
 use super::requests::ReplyAddress;
-use super::{Answer, Message, Node, Now, Output, Request};
-use crate::change::{Change, Verb, code};
+use super::{Message, Node, Now, Output, Request};
+use crate::change::{Verb, code};
 use crate::database::Refusal;
 use crate::ids::{Incarnation, NodeNumber};
-use crate::level::Level;
 use crate::{Instant, wire};
 use minicbor::{Decode, Encode};
 use std::time::Duration;
@@ -43,7 +40,7 @@ impl Consent {
     #[must_use]
     pub fn new(node: &Node, verb: &Verb, now: Instant, until: Instant) -> Option<Self> {
         Some(Self {
-            premise: node.premise(node.copy().database(), verb)?.digest(),
+            premise: node.premise(node.replica().database(), verb)?.digest(),
             given_at: now,
             until,
         })
@@ -58,7 +55,7 @@ impl Consent {
     /// Describes the state to which [`Self::new`] would bind `verb`, if there is any.
     #[must_use]
     pub fn describe(node: &Node, verb: &Verb) -> Option<String> {
-        let clauses = node.premise(node.copy().database(), verb)?.clauses;
+        let clauses = node.premise(node.replica().database(), verb)?.clauses;
         (!clauses.is_empty()).then(|| clauses.join("; "))
     }
 }
@@ -100,19 +97,9 @@ impl Node {
             };
             return self.handle_request_as_owner(now, reply_to, &request, consent);
         }
-        if let Some(consent) = consent {
-            if self.views().cluster.has_level(Level::FIVE) {
-                let ticket = self.mask_ticket(ticket);
-                return self.push(Output::Message(vec![owner], Message::WantClock { ticket }));
-            }
-            let change = Change::from_bytes(&request.change).ok();
-            if let Some(refusal) = change.and_then(|one| self.premise_refusal(&one.verb, consent)) {
-                // An earlier copy may be what has changed the state. Its reply can still arrive.
-                if !self.requests.was_sent(ticket) {
-                    self.deliver_reply(ticket, Answer::Refused { refusal });
-                }
-                return;
-            }
+        if consent.is_some() {
+            let ticket = self.mask_ticket(ticket);
+            return self.push(Output::Message(vec![owner], Message::WantClock { ticket }));
         }
         self.requests.mark_sent(ticket, None);
         let ticket = self.mask_ticket(ticket);
@@ -221,6 +208,6 @@ impl Node {
         if let LocalReplica::Ordering(ordering) = &self.local_replica {
             return ordering.newest();
         }
-        self.copy().database()
+        self.replica().database()
     }
 }

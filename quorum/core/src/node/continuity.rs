@@ -23,7 +23,7 @@ impl Node {
     /// Requires the next epoch's log to contain everything that this owner has acknowledged.
     pub(super) fn expect_durable_records(&mut self) {
         if self.is_ordering() {
-            self.expect_in_log(self.copy().database().standing());
+            self.expect_in_log(self.replica().database().standing());
         }
     }
 
@@ -35,7 +35,10 @@ impl Node {
             key.as_str().starts_with("groups/")
         };
         if self.is_ordering() && transaction.effects().iter().any(changes_group) {
-            let (position, mark) = (transaction.position, self.copy().database().standing().mark);
+            let (position, mark) = (
+                transaction.position,
+                self.replica().database().standing().mark,
+            );
             self.expect_in_log(Standing { position, mark });
         }
     }

@@ -10,7 +10,6 @@ use crate::views::{DiskSet, Edit};
 impl Node {
     /// Returns whether this owner's epoch has started and every earlier owner is certain to have
     /// stopped. Used by the simulator's checkers.
-    #[doc(hidden)]
     #[must_use]
     pub fn answers_as_owner(&self, now: Instant) -> bool {
         let from = self.membership.orders_from();
@@ -57,7 +56,7 @@ impl Node {
     /// Returns whether this owner's replica is intact and may be written to a disk. If not, the
     /// node reads the log again.
     pub(crate) fn has_intact_replica(&mut self, now: Now) -> bool {
-        if self.copy().database().is_sound() {
+        if self.replica().database().is_sound() {
             return true;
         }
         if let Some(ordering) = self.local_replica.ordering() {

@@ -27,7 +27,7 @@ impl Node {
     /// has not, until it has the owner's state.
     #[must_use]
     pub fn has_current_replica(&self, now: Instant) -> bool {
-        self.lease.acts(now) && self.copy().position().epoch >= self.membership.highest_epoch()
+        self.lease.acts(now) && self.replica().position().epoch >= self.membership.highest_epoch()
     }
 
     /// Gives up the disk without writing or leading, because its log contradicts a replica.
@@ -46,7 +46,7 @@ impl Node {
     pub(super) fn on_contradiction(&mut self, log: Position) {
         let found = Contradiction {
             log,
-            copy: self.copy().position(),
+            replica: self.replica().position(),
             node: self.me,
         };
         if self.contradiction.replace(found) != Some(found) {
@@ -63,8 +63,8 @@ impl Node {
     pub(super) fn clear_resolved_contradiction(&mut self) {
         self.contradiction = self.contradiction.filter(|found| {
             let mut others = self.membership.others();
-            let is_there = found.node == self.me && found.copy == self.views.position
-                || others.any(|other| other.node == found.node && other.applied == found.copy);
+            let is_there = found.node == self.me && found.replica == self.views.position
+                || others.any(|other| other.node == found.node && other.applied == found.replica);
             let is_settled = self.is_ordering() && found.node == self.me;
             is_there && !is_settled
         });
@@ -73,12 +73,12 @@ impl Node {
     /// Resolves a divergence in favour of the quorum disk, at an operator's request. The local
     /// replica is set aside and preserved.
     pub fn take_log(&mut self, now: Now) {
-        if let LocalReplica::Follower(copy) = &mut self.local_replica
+        if let LocalReplica::Follower(replica) = &mut self.local_replica
             && self
                 .contradiction
                 .is_some_and(|found| found.node == self.me)
         {
-            let aside = copy.reset(ReplicaMismatch::LogHasLost);
+            let aside = replica.reset(ReplicaMismatch::LogHasLost);
             self.contradiction = None;
             self.reported_to = None;
             self.set_replica_aside(now, aside);

@@ -29,7 +29,7 @@ impl Node {
         };
         let eviction = Effect::Set(key(&["nodes", &own.name, "evicted"]), true.into());
         let mut records = self
-            .copy()
+            .replica()
             .records_after(self.views.position)
             .into_iter()
             .flatten();

@@ -4,7 +4,6 @@
 
 use super::{Node, Now};
 use crate::change::Verb;
-use crate::level::Level;
 use crate::placement::{is_stable, needed_for};
 use crate::views::Group;
 use std::time::Duration;
@@ -36,7 +35,7 @@ impl Node {
         } else {
             return None;
         };
-        if !views.cluster.has_level(Level::FOUR) || self.lacks_requirement(now, group) {
+        if self.lacks_requirement(now, group) {
             return None;
         }
         let reason = format!("{halted} has halted: a resource of {name} has failed on {node}");

@@ -17,31 +17,31 @@ impl Node {
         &mut self,
         now: Now,
         from: NodeNumber,
-        parcel: ReplicationMessage,
+        message: ReplicationMessage,
     ) {
         let knows_same_disk = self.knows_same_disk(from);
         if let Some(ordering) = self.local_replica.ordering() {
             ordering.set_names_same_disk(from, knows_same_disk);
         }
-        if let ReplicationMessage::Report(report) = &parcel {
-            let is_shared = self.copy().database().includes(report.standing);
+        if let ReplicationMessage::Report(report) = &message {
+            let is_shared = self.replica().database().includes(report.standing);
             let epoch = is_shared.then_some(report.standing.position.epoch);
             self.membership.set_shared_epoch(from, epoch);
         }
         if let LocalReplica::Reading(replica) = &mut self.local_replica
             && self.term.is_some_and(|term| term.has_asked_peers)
-            && let ReplicationMessage::Records(_) | ReplicationMessage::Snapshot(_) = parcel
+            && let ReplicationMessage::Records(_) | ReplicationMessage::Snapshot(_) = message
         {
-            let _next_claim_shows_the_result = replica.receive(parcel);
+            let _next_claim_shows_the_result = replica.receive(message);
             return;
         }
-        match self.local_replica.receive(now.at, from, parcel) {
+        match self.local_replica.receive(now.at, from, message) {
             Ok(received) => {
                 if let Some(log) = received.contradicts {
                     self.on_contradiction(log);
                 }
                 if let Some(reply) = received.reply {
-                    self.push(Output::Message(vec![from], Message::Parcel(reply)));
+                    self.push(Output::Message(vec![from], Message::Replication(reply)));
                 }
                 if let Some(aside) = received.aside {
                     self.set_replica_aside(now, aside);
@@ -73,10 +73,6 @@ impl Node {
         let successor = successor.and_then(|order| views.nodes.get(&order.to));
         self.membership
             .set_handover_target(successor.map(|node| node.number));
-        self.membership
-            .enable_partition_rules(views.cluster.has_level(Level::TWO));
-        self.membership
-            .enable_star(views.cluster.has_level(Level::THREE));
         self.membership.quorum_disk(views.cluster.disk_since);
         self.pass_fencing_requests(now, &views);
         self.pass_absences(now, &views);
@@ -85,12 +81,12 @@ impl Node {
             self.membership.set_nodes(now.at, &nodes);
         }
         for node in views.nodes.values() {
-            if let Some(incarnation) = node.life {
+            if let Some(incarnation) = node.incarnation {
                 self.membership
                     .set_logged_incarnation(node.number, incarnation);
             }
         }
-        let epochs = continuity::term_epochs(self.copy().database()).collect();
+        let epochs = continuity::term_epochs(self.replica().database()).collect();
         self.membership.set_term_epochs(epochs);
         if position < self.views.position {
             self.membership.set_aside(now.at, position);
@@ -132,7 +128,7 @@ impl Node {
             self.unstable = UnstableGroups::default();
         }
         let must_leave = views.nodes.values().any(|node| {
-            node.number == self.me && node.leaving && node.life == Some(self.incarnation)
+            node.number == self.me && node.leaving && node.incarnation == Some(self.incarnation)
         });
         self.views = CachedViews {
             position,
@@ -192,7 +188,7 @@ impl Node {
             self.reported_to = current_owner;
             self.requests.on_owner_changed();
             if owner != self.me {
-                let report = Message::Parcel(self.local_replica.replica().report());
+                let report = Message::Replication(self.local_replica.replica().report());
                 self.push(Output::Message(vec![owner], report));
                 self.resync_states(owner);
             }

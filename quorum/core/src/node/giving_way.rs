@@ -15,9 +15,8 @@
 use super::{Node, Now};
 use crate::Instant;
 use crate::database::Database;
-use crate::disks::internal::{WriteFailure, WriteFailureStage as Stage};
+use crate::disks::{WriteFailure, WriteFailureStage as Stage};
 use crate::ids::NodeNumber;
-use crate::level::Level;
 use crate::membership::Role;
 use crate::views::{self, Group, Subset, Views};
 use std::time::Duration;
@@ -41,7 +40,8 @@ pub(super) struct FailingWrites {
 
 impl Node {
     /// Returns the failure to report. An unresponsive disk is reported by other means.
-    pub(crate) fn write_failure(&self) -> Option<&WriteFailure> {
+    #[must_use]
+    pub fn write_failure(&self) -> Option<&WriteFailure> {
         let FailingWrites { report, proof, .. } = self.failing_writes.as_ref()?;
         (proof.is_some() || self.membership.has_given_way(self.me)).then_some(report)
     }
@@ -100,9 +100,7 @@ impl Node {
         match self.failing_writes.as_ref().map(|one| one.report.stage) {
             None => self.membership.is_in_round(),
             Some(Stage::Retrying | Stage::StoppingGroups | Stage::GaveWay) => true,
-            Some(
-                Stage::NoSuccessor | Stage::BackingOff | Stage::GroupHeld | Stage::LevelTooLow,
-            ) => false,
+            Some(Stage::NoSuccessor | Stage::BackingOff | Stage::GroupHeld) => false,
         }
     }
 
@@ -164,8 +162,6 @@ impl Node {
         let has_tried = |node| membership.has_given_way(node);
         if successors().next().is_none() {
             Some(Stage::NoSuccessor)
-        } else if !self.views().cluster.has_level(Level::FOUR) {
-            Some(Stage::LevelTooLow)
         } else if has_tried(self.me) || successors().all(has_tried) {
             Some(Stage::BackingOff)
         } else {

@@ -5,7 +5,6 @@ use crate::health_check::{Readiness, Verdict};
 use crate::resource::Unit;
 use crate::views::Views;
 
-#[doc(hidden)]
 impl Node {
     /// Restores what an earlier service stored. Call this before the monitors' inventory arrives.
     pub fn restore_readiness(&mut self, unit: Unit, readiness: Readiness) {

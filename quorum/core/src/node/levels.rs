@@ -1,16 +1,18 @@
 //! The [protocol levels](crate::level) of the other nodes' programs.
 
 use super::{Node, Now};
+use crate::Instant;
 use crate::change::{Verb, code};
 use crate::database::Refusal;
 use crate::ids::NodeNumber;
 use crate::level::Level;
+use crate::membership::Role;
 use crate::membership::{Datagram, Packet};
 
 impl Node {
     /// Handles a datagram from a program with the given protocol level. If the sender's level is
     /// below the cluster's, the level is recorded and the datagram is otherwise ignored.
-    pub fn datagram_at_level(
+    pub(crate) fn datagram_at_level(
         &mut self,
         now: Now,
         from: NodeNumber,
@@ -21,16 +23,16 @@ impl Node {
     }
 
     /// Like [`Self::datagram_at_level`], for a datagram that may have a trailer.
-    #[doc(hidden)]
     pub fn on_packet(&mut self, now: Now, from: NodeNumber, packet: &Packet, level: Level) {
         if packet.datagram.cluster == self.cluster {
             self.levels.insert(from, level);
         }
-        if level >= Level::new(self.views().cluster.level) {
+        if level >= Level::new(self.views().cluster.level).max(Level::OLDEST) {
             let epochs = self.local_replica.replica().database().epochs();
             self.membership.set_last_epoch(epochs.last());
             self.membership.on_packet(now.at, from, packet);
             self.track_backlog(now, from);
+            self.request_unread_report(from);
         }
         // Also scrub memory here. The owner's heartbeats wake a member, so the member's own timer
         // may never fire.
@@ -46,6 +48,24 @@ impl Node {
             return Some(Level::NEWEST);
         }
         self.levels.get(&node).copied()
+    }
+
+    /// Returns a node which shows that the cluster still runs below [`Level::OLDEST`]: its program is
+    /// older than that, or it is an owner that has not migrated the database. The service must then
+    /// stop, because the migration cannot be undone.
+    #[must_use]
+    pub fn node_of_earlier_cluster(&self, now: Instant) -> Option<NodeNumber> {
+        if !self.views().needs_migration() || self.term.is_some() {
+            return None;
+        }
+        // A lease allows acting only once the replica has caught up with its grant.
+        let is_current = self.lease().acts(now);
+        let is_owner = |owner| is_current && self.role(now) == Role::Member { owner };
+        let mut peers = self.levels.iter();
+        let found = peers.find(|(node, level)| {
+            **level < Level::OLDEST || **level == Level::OLDEST && is_owner(**node)
+        });
+        found.map(|(node, _)| *node)
     }
 
     /// Returns a refusal if the change raises the protocol level while some node is not a member or

@@ -31,9 +31,9 @@ impl LocalReplica {
     pub(super) fn replica(&self) -> &DatabaseReplica {
         match self {
             Self::Follower(replica) | Self::Reading(replica) => replica,
-            Self::Claimed { claimed, .. } => claimed.copy(),
-            Self::Opening(opening) => opening.copy(),
-            Self::Ordering(ordering) => ordering.copy(),
+            Self::Claimed { claimed, .. } => claimed.replica(),
+            Self::Opening(opening) => opening.replica(),
+            Self::Ordering(ordering) => ordering.replica(),
         }
     }
 
@@ -69,11 +69,7 @@ impl LocalReplica {
             Self::Claimed { claimed, .. } => (claimed.end(), None),
             Self::Opening(opening) => (opening.end(), None),
             Self::Ordering(ordering) => {
-                let Ended {
-                    copy: replica,
-                    aside,
-                    ..
-                } = ordering.end();
+                let Ended { replica, aside, .. } = ordering.end();
                 (replica, aside)
             }
         };

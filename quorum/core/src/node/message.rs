@@ -1,6 +1,6 @@
 //! The messages that nodes exchange over their reliable connections.
 
-use super::{NodeState, Reports, StateDelta, StateVersion};
+use super::{Reports, StateVersion};
 use crate::database::{Refusal, RequestIdentity};
 use crate::ids::{Incarnation, NodeNumber, Position, RequestId};
 use crate::update::{Bytes, ReplicationMessage, Snapshot};
@@ -10,19 +10,16 @@ use minicbor::{Decode, Encode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A message between nodes.
+/// A message between nodes. The numbers 2 and 341 are retired.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
-#[non_exhaustive]
 pub enum Message {
     /// A replication message, with records or a snapshot of the database.
     #[n(0)]
-    Parcel(#[n(0)] ReplicationMessage),
-    /// To the owner: what runs on the sender.
+    Replication(#[n(0)] ReplicationMessage),
+    /// To the owner: a report from version 0.1.6, which uses another encoding until its replica has
+    /// caught up. The content is skipped.
     #[n(1)]
-    State(#[n(0)] NodeState),
-    /// From the owner: what runs on each node, or on those that the recipient asked about.
-    #[n(2)]
-    States(#[n(0)] BTreeMap<NodeNumber, NodeState>),
+    EarlyReport,
     /// To the owner: a change request from a client on the sender.
     #[n(3)]
     Ask {
@@ -167,30 +164,25 @@ pub enum Message {
         ticket: u64,
         /// The position of the sender's replica.
         #[n(1)]
-        copy: Position,
+        replica: Position,
         /// Why the sender refuses, or `None` if it agrees.
         #[n(2)]
         why: Option<String>,
     },
-    /// To the owner: what has changed on the sender since its last report.
+    /// Like [`Message::EarlyReport`], for a delta.
     #[n(340)]
-    StateDelta(#[n(0)] StateDelta),
-    /// From the owner: what has changed on each node since the last such message.
-    #[n(341)]
-    StateDeltas(#[n(0)] BTreeMap<NodeNumber, StateDelta>),
+    EarlyDelta,
     /// From the owner: requests the recipient's complete state.
     #[n(342)]
     WantState,
     /// To the owner: lists the states that the sender has, and requests the others.
     #[n(343)]
     WantStates(#[n(0)] BTreeMap<NodeNumber, StateVersion>),
-    /// The runtime state of nodes. From protocol level 5 on, this replaces [`Message::State`],
-    /// [`Message::States`] and their deltas.
+    /// The runtime state of nodes.
     #[n(344)]
     Reports(#[n(0)] Reports),
     /// To the owner: requests the time for a [`Message::AskConfirmed`].
     #[n(350)]
-    #[non_exhaustive]
     WantClock {
         /// The ticket of the change request.
         #[n(0)]
@@ -198,7 +190,6 @@ pub enum Message {
     },
     /// From the owner: a reading of its monotonic clock.
     #[n(351)]
-    #[non_exhaustive]
     Clock {
         /// The ticket of the [`Message::WantClock`].
         #[n(0)]
@@ -210,9 +201,8 @@ pub enum Message {
         #[n(2)]
         clock_ms: u64,
     },
-    /// From protocol level 5 on, replaces [`Message::Ask`] for a change that needs a confirmation.
+    /// Replaces [`Message::Ask`] for a change that needs a confirmation.
     #[n(352)]
-    #[non_exhaustive]
     AskConfirmed {
         /// Matches the reply to this request.
         #[n(0)]
@@ -226,7 +216,6 @@ pub enum Message {
     },
     /// The sender's stage in a change of the timing profile, which needs protocol level 6.
     #[n(360)]
-    #[non_exhaustive]
     Profile {
         /// The encoded announcement.
         #[cbor(n(0), with = "minicbor::bytes")]
@@ -257,7 +246,7 @@ pub struct Request {
 impl Request {
     /// Returns the id with a checksum of the requester and the change.
     #[must_use]
-    pub fn id_with_checksum(&self) -> RequestIdentity {
+    pub(crate) fn id_with_checksum(&self) -> RequestIdentity {
         let mut content = crc32fast::Hasher::new();
         content.update(self.who.as_bytes());
         content.update(&[0]);
@@ -329,17 +318,17 @@ impl Message {
 
     /// Like [`Self::to_bytes`], but does not copy the database of a snapshot. That is returned as a
     /// second part, which follows the first on the wire.
-    #[doc(hidden)]
     #[must_use]
     pub fn to_parts(&self) -> (Vec<u8>, Option<Arc<Vec<u8>>>) {
-        let Self::Parcel(ReplicationMessage::Snapshot(Snapshot { number, database })) = self else {
+        let Self::Replication(ReplicationMessage::Snapshot(Snapshot { number, database })) = self
+        else {
             return (self.to_bytes(), None);
         };
         let empty = Snapshot {
             number: *number,
             database: Bytes(Arc::default()),
         };
-        let mut head = Self::Parcel(ReplicationMessage::Snapshot(empty)).to_bytes();
+        let mut head = Self::Replication(ReplicationMessage::Snapshot(empty)).to_bytes();
         // The last byte is the header of the empty database.
         head.pop();
         wire::append_bytes_header(&mut head, database.0.len());

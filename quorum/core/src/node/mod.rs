@@ -34,7 +34,6 @@ mod giving_way;
 mod guards;
 mod health_checks;
 mod hold;
-pub mod internal;
 mod levels;
 mod local_replica;
 mod message;
@@ -47,6 +46,7 @@ mod power;
 mod power_checks;
 mod premise;
 mod profile;
+mod queries;
 mod recovery;
 mod report;
 mod reporting;
@@ -58,7 +58,7 @@ mod snapshot;
 mod start_order;
 mod start_times;
 mod state;
-pub(crate) mod state_delta;
+mod state_delta;
 mod state_exchange;
 mod steps;
 pub(crate) mod storage;
@@ -68,24 +68,32 @@ mod unconfirmed;
 mod unstable;
 pub(crate) mod yielding;
 
-pub use crate::compat::states::{NodeState, StateDelta};
-#[doc(hidden)]
+pub use boot::{FreshBoot, PeerWait};
+pub use consent::Consent;
+pub use eviction::has_applied_eviction;
 pub use guards::Guards;
+pub use hold::hold_left;
 pub use message::{Answer, DecodeMessageError, Message, Request};
 pub use output::{DiskOrder, Event, LogOrder, Output};
-pub use report::Interface;
+pub use profile::{
+    Guard as ProfileGuard, Guards as ProfileGuards, Note as ProfileNote, Phase as ProfilePhase,
+    ProfileChanges, Progress as ProfileProgress, Stage as ProfileStage,
+    expiry_wait as profile_expiry_wait,
+};
+pub use report::{AgentReplies, Endpoint, Findings, Interface, NOT_SERVED, NodeReport};
+pub use requester::{PartReply, ServicePart};
+pub use requests::{ClientRequests, Delivery, QUEUE_TIME_MAX, ServiceRequests};
 pub use snapshot::NodeSnapshot;
 pub use state_delta::StateVersion;
-pub(crate) use state_exchange::Exchanged;
 pub use state_exchange::Reports;
+pub use unconfirmed::node_directory;
 
 use crate::guest::Notice;
 use crate::ids::{ClusterId, Epoch, Incarnation, NodeNumber, Position};
 use crate::level::Level;
 use crate::membership::{self, Datagram, Lease, Membership, NodeStanding, Role};
 use crate::placement::Clock;
-use crate::resource::internal::set_holds_quorum_disk;
-use crate::resource::{Found, News, Runner};
+use crate::resource::{Found, ResourceUpdate, Runner};
 use crate::times::ClusterTimes;
 use crate::update::{Contradiction, DatabaseReplica};
 use crate::views::{Size, Views};
@@ -101,8 +109,6 @@ use std::time::Duration;
 use trust::Trust;
 use yielding::{Connectivity, YieldState};
 
-crate::compat::aliases!(node);
-
 /// The initial state of a node when its service starts.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Origin {
@@ -113,13 +119,13 @@ pub struct Origin {
     /// The fingerprint of this machine's key, as stored in the database.
     pub fingerprint: String,
     /// The random incarnation number of this start.
-    pub life: Incarnation,
+    pub incarnation: Incarnation,
     /// The timing parameters.
     pub times: ClusterTimes,
     /// Whether monitors suspend processes with signals, because this host has no freezer.
     pub by_signals: bool,
     /// The locally stored replica.
-    pub copy: DatabaseReplica,
+    pub replica: DatabaseReplica,
     /// The other nodes at the time of joining. Used until the node has its first replica.
     pub known: Vec<NodeNumber>,
     /// Whether an earlier incarnation was a member, so that the node may contend even if its
@@ -147,7 +153,7 @@ pub struct Node {
     by_signals: bool,
     /// This machine's capacity for groups.
     size: Size,
-    findings: report::Findings,
+    findings: Findings,
     blocks: blocked::Blocks,
     /// This node's findings about guests, by group and kind.
     notices: SharedMap<(String, Notice), String>,
@@ -278,10 +284,10 @@ impl Node {
             cluster,
             me,
             fingerprint,
-            life,
+            incarnation,
             times,
             by_signals,
-            copy,
+            replica,
             known,
             belongs,
         } = origin;
@@ -290,11 +296,11 @@ impl Node {
             cluster,
             me,
             fingerprint,
-            incarnation: life,
+            incarnation,
             times,
             by_signals,
             size: Size::default(),
-            findings: report::Findings::default(),
+            findings: Findings::default(),
             blocks: blocked::Blocks::default(),
             notices: SharedMap::default(),
             reach: None,
@@ -306,8 +312,8 @@ impl Node {
             hold: None,
             contradiction: None,
             started: now.at,
-            membership: Membership::new(cluster, me, life, times, now.at),
-            local_replica: LocalReplica::Follower(copy),
+            membership: Membership::new(cluster, me, incarnation, times, now.at),
+            local_replica: LocalReplica::Follower(replica),
             unconfirmed: None,
             views: CachedViews::default(),
             runner: Runner::new(surely_ended, times.frozen_at_most),
@@ -363,7 +369,6 @@ impl Node {
 
     /// Declares that the driver sends [`Output::Packet`] and calls [`Self::on_packet`]. Otherwise the
     /// node exchanges heartbeats with all peers, however large the cluster is.
-    #[doc(hidden)]
     #[must_use]
     pub const fn with_packets(mut self) -> Self {
         self.membership.enable_packets();
@@ -371,25 +376,22 @@ impl Node {
     }
 
     /// Replaces the guards, to test that a disabled guard is detected.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_guards(mut self, guards: Guards) -> Self {
         self.membership = self.membership.with_guards(guards.membership);
         self.planner = guards.placement;
-        if let LocalReplica::Follower(copy) = self.local_replica.take() {
-            self.local_replica = LocalReplica::Follower(copy.with_guards(guards.update));
+        if let LocalReplica::Follower(replica) = self.local_replica.take() {
+            self.local_replica = LocalReplica::Follower(replica.with_guards(guards.update));
         }
         self
     }
 
     /// Sets the maximum number of nodes, to simulate larger clusters than are supported.
-    #[doc(hidden)]
     pub const fn set_node_limit(&mut self, limit: usize) {
         self.node_limit = limit;
     }
 
     /// Simulates memory corruption, for tests.
-    #[doc(hidden)]
     pub fn inject_corruption(&mut self, key: &crate::database::Key, noticed: bool) {
         self.local_replica.inject_corruption(key, noticed);
     }
@@ -418,12 +420,11 @@ impl Node {
     pub fn message(&mut self, now: Now, from: NodeNumber, message: Message) {
         self.unanswered.remove(&from);
         match message {
-            Message::Parcel(parcel) => self.on_replication_message(now, from, parcel),
+            Message::Replication(replication) => {
+                self.on_replication_message(now, from, replication);
+            }
             Message::Reports(reports) => self.on_reports(now, from, *reports.0),
-            Message::State(older) => self.on_reports(now, from, older.into()),
-            Message::States(older) => self.on_reports(now, from, older.into()),
-            Message::StateDelta(older) => self.on_reports(now, from, older.into()),
-            Message::StateDeltas(older) => self.on_reports(now, from, older.into()),
+            Message::EarlyReport | Message::EarlyDelta => self.on_early_report(from),
             Message::WantState => self.on_want_state(from),
             Message::WantStates(known) => self.on_want_states(from, &known),
             Message::Ask { ticket, request } => {
@@ -513,8 +514,8 @@ impl Node {
     }
 
     /// Handles an update from a monitor.
-    pub fn on_monitor_event(&mut self, now: Now, news: News) {
-        self.runner.on_monitor_event(now.at, news);
+    pub fn on_monitor_event(&mut self, now: Now, update: ResourceUpdate) {
+        self.runner.on_monitor_event(now.at, update);
         self.propagate_outputs(now);
     }
 
@@ -561,7 +562,7 @@ impl Node {
 
     /// Returns the local replica with its most recent records.
     #[must_use]
-    pub fn copy(&self) -> &DatabaseReplica {
+    pub fn replica(&self) -> &DatabaseReplica {
         self.local_replica.replica()
     }
 
@@ -608,14 +609,12 @@ impl Node {
 
     /// Returns whether this node learns about most peers from rosters, and gets their heartbeats only
     /// occasionally.
-    #[doc(hidden)]
     #[must_use]
     pub fn relies_on_rosters(&self) -> bool {
         self.membership.is_star() && self.term.is_none()
     }
 
     /// Returns whether `node` should send this node a heartbeat in every interval.
-    #[doc(hidden)]
     #[must_use]
     pub fn expects_heartbeats_from(&self, node: NodeNumber) -> bool {
         !self.relies_on_rosters() || self.membership.last_owner() == Some(node)
@@ -623,16 +622,9 @@ impl Node {
 
     /// Returns whether this node has itself tried to reach every peer that it reports as unreachable.
     /// In a large cluster, that takes several seconds after it has lost its owner or a peer.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_checked_unreachable_peers(&self) -> bool {
         self.membership.has_checked_unreachable_peers()
-    }
-
-    /// Returns the last reported state of each node.
-    #[must_use]
-    pub const fn states(&self) -> &BTreeMap<NodeNumber, NodeState> {
-        self.states.released.all()
     }
 
     /// Returns the minimum interval between passes over all groups, so that a thousand groups
@@ -672,7 +664,8 @@ impl Node {
             self.update_blocked_guests(now);
             self.update_blocked_resources(now);
             self.pass_lease(now);
-            set_holds_quorum_disk(&mut self.runner, now.at, self.term.is_some());
+            self.runner
+                .set_holds_quorum_disk(now.at, self.term.is_some());
             self.update_situations(now);
             self.drain_runner(now);
             self.begin_epoch(now);

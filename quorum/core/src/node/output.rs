@@ -10,7 +10,6 @@ use crate::update::{Bytes, Found, Record, SetAsideReplica};
 
 /// An action for the driver. Actions must be carried out in order.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum Output {
     /// Send a datagram immediately, without queueing or retrying.
     Datagram(NodeNumber, Datagram),
@@ -41,20 +40,16 @@ pub enum Output {
     /// An event for operators.
     Event(Event),
     /// A command or an event for the driver of the health checks.
-    #[doc(hidden)]
     HealthCheck(Box<CheckOutput>),
     /// A command or an event for the driver of the fence agents.
-    #[doc(hidden)]
     Power(Box<crate::power::PowerOutput>),
     /// Like [`Self::Datagram`], for a heartbeat with a trailer. Only a node that was created
     /// [with packets](super::Node::with_packets) emits it.
-    #[doc(hidden)]
     Packet(NodeNumber, Box<crate::membership::Packet>),
 }
 
 /// A command for the arbiter.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum DiskOrder {
     /// Register, but do not take the disk before [`Self::Contend`]. If this node's key is still
     /// registered then, the key's age shows how long the disk has had no owner. Support for this
@@ -75,7 +70,6 @@ pub enum DiskOrder {
 
 /// A command for the log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum LogOrder {
     /// Read the log and start a new log epoch.
     Claim,
@@ -100,7 +94,6 @@ pub enum LogOrder {
 
 /// An event for operators.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum Event {
     /// A membership event.
     Membership(MembershipEvent),

@@ -25,8 +25,8 @@ const FIRST_EPOCH: Epoch = Epoch(1);
 
 impl Node {
     /// Handles an update from the arbiter.
-    pub fn on_disk_status(&mut self, now: Now, news: DiskStatusUpdate) {
-        match news {
+    pub fn on_disk_status(&mut self, now: Now, update: DiskStatusUpdate) {
+        match update {
             DiskStatusUpdate::Held { after_mark, .. } => self.begin_term(now, after_mark),
             DiskStatusUpdate::Proved { proof } => {
                 let until = proof + self.times.arbitration.self_stop;
@@ -43,13 +43,13 @@ impl Node {
             }
             DiskStatusUpdate::Parked => self.end_term(now, "the disk was handed over"),
         }
-        self.membership.on_disk_update(now.at, news);
+        self.membership.on_disk_update(now.at, update);
         if let (Some(term), Some(settled)) =
             (&mut self.term, self.membership.earlier_owners_stopped_at())
         {
             term.orders_from = settled;
         }
-        if news == DiskStatusUpdate::Parked && self.is_leaving() {
+        if update == DiskStatusUpdate::Parked && self.is_leaving() {
             self.leave_now(now);
         }
         self.propagate_outputs(now);
@@ -94,7 +94,7 @@ impl Node {
 
     /// Handles the contents of the claimed log. `claim` counts the claims on it, including this
     /// one.
-    pub fn log_opened(&mut self, now: Now, log: Database, claim: u64) {
+    pub(crate) fn log_opened(&mut self, now: Now, log: Database, claim: u64) {
         self.adopt_log(now, log, claim, None, true);
     }
 
@@ -216,6 +216,9 @@ impl Node {
         let book = self.read_lease_expiries();
         let known = self.local_replica.replica().database().standing();
         if self.local_replica.on_durable(now.at, upto, &book) {
+            if let Some(ordering) = self.local_replica.ordering() {
+                ordering.migrate(now.clock.wall_ms);
+            }
             // The old replica may have recorded group moves that the log lacks.
             if !self.local_replica.replica().database().includes(known) {
                 self.reset_trust(now);
@@ -237,7 +240,7 @@ impl Node {
     }
 
     /// Handles a full log. Neither the transaction at `first` nor any later one was written.
-    pub fn log_full(&mut self, now: Now, first: Position) {
+    pub(crate) fn log_full(&mut self, now: Now, first: Position) {
         match &mut self.local_replica {
             LocalReplica::Opening(opening) => opening.on_log_full(first),
             LocalReplica::Ordering(ordering) => ordering.on_log_full(first),
@@ -248,7 +251,7 @@ impl Node {
     }
 
     /// Handles the log's request for a checkpoint.
-    pub fn on_checkpoint_request(&mut self, now: Now) {
+    pub(crate) fn on_checkpoint_request(&mut self, now: Now) {
         if let Some(ordering) = self.local_replica.ordering() {
             ordering.checkpoint();
         }
@@ -283,7 +286,7 @@ impl Node {
     /// Handles a log handle that no longer accepts writes. This node may still own the disk, so it
     /// reopens the log after the next proof of ownership. Without a proof, reopening would fail in
     /// a tight loop.
-    pub fn log_ended(&mut self, now: Now, why: &str) {
+    pub(crate) fn log_ended(&mut self, now: Now, why: &str) {
         if self.term.is_some() {
             self.wait_for_log(now);
             self.requests.on_term_ended();
@@ -298,7 +301,7 @@ impl Node {
     }
 
     /// Continues a hand-over once the hand-over marker may have reached the disk.
-    pub fn mark_sent(&mut self, now: Now) {
+    pub(crate) fn mark_sent(&mut self, now: Now) {
         self.push(Output::Disk(DiskOrder::Park));
         let to = self.links.iter().copied().collect();
         self.push(Output::Message(to, Message::HandedOver));
@@ -316,8 +319,8 @@ impl Node {
                 update::Output::Checkpoint { upto, database } => {
                     self.push(Output::Log(LogOrder::Checkpoint { upto, database }));
                 }
-                update::Output::Send { to, parcel } => {
-                    self.push(Output::Message(to, Message::Parcel(parcel)));
+                update::Output::Send { to, message } => {
+                    self.push(Output::Message(to, Message::Replication(message)));
                 }
                 update::Output::Answer { caller, reply } => {
                     let last = !matches!(reply, update::Reply::Done { .. });

@@ -11,7 +11,7 @@ use crate::placement::{Facts, Gap, NodeFacts, ObservedFailure, ObservedGroup};
 use crate::resource::{CLEANING_UP, GroupReport, GroupStage};
 use crate::times::ClusterTimes;
 use crate::views::Views;
-use quorum_protocol::internal::min_local_span;
+use quorum_protocol::times::min_local_span;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ pub(super) fn build_planner_input<'a>(
     myself: &LocalNode,
     known: &Sources<'a>,
     only: Option<&'a BTreeSet<String>>,
-) -> Facts<'static> {
+) -> Facts {
     let LocalNode {
         me,
         since,
@@ -67,7 +67,7 @@ pub(super) fn build_planner_input<'a>(
         ..Facts::default()
     };
     let myself = NodeFacts {
-        life: states.all.get(&me).map(|state| state.life),
+        incarnation: states.all.get(&me).map(|state| state.incarnation),
         member: true,
         up_for: now.saturating_since(since),
         ..NodeFacts::default()
@@ -87,7 +87,7 @@ pub(super) fn build_planner_input<'a>(
             views
                 .nodes
                 .get(*name)
-                .is_some_and(|one| one.life == other.life)
+                .is_some_and(|one| one.incarnation == other.incarnation)
         };
         let waits = other.waits || membership.is_peer_parked(other.node) && is_logged();
         // An unresponsive quorum disk does not stop any node. While there is no owner, count every
@@ -98,7 +98,7 @@ pub(super) fn build_planner_input<'a>(
             .map(|book| book.run_lease_expiry(other.node));
         let stop_delay = states.stop_delay(&other, &times);
         let mut one = NodeFacts {
-            life: other.life.filter(|_| member),
+            incarnation: other.incarnation.filter(|_| member),
             member,
             up_for: now.saturating_since(other.since),
             end_is_over: end.is_some_and(|end| now >= end + stop_delay),
@@ -116,7 +116,7 @@ pub(super) fn build_planner_input<'a>(
         };
         // Ignore reports from other incarnations of the node.
         let node = seen.nodes.get_mut(*name);
-        let Some(node) = node.filter(|node| node.life == Some(state.life)) else {
+        let Some(node) = node.filter(|node| node.incarnation == Some(state.incarnation)) else {
             continue;
         };
         add_node_facts(node, state);
@@ -199,7 +199,6 @@ fn add_node_facts(node: &mut NodeFacts, report: &NodeReport) {
     let agents = report.findings.agents.iter();
     node.strays = agents.flat_map(|one| &one.running).cloned().collect();
     node.size = report.size.unwrap_or_default();
-    node.predates_guests = report.size.is_none();
 }
 
 fn add_group_facts(node: &mut NodeFacts, views: &Views, group: &str, report: &GroupReport) {

@@ -1,7 +1,6 @@
 //! The owner's automatic changes: placing groups and completing the admission of nodes.
 
 use super::local_replica::LocalReplica;
-use super::reporting::Reporting;
 use super::unstable::UnstableGroups;
 use super::{Node, Now, assignments, planner_input, profile};
 use crate::Instant;
@@ -30,7 +29,7 @@ pub(super) fn next_position(newest: &Database) -> Position {
 
 /// The input and the result of one planning round.
 struct Round {
-    seen: Facts<'static>,
+    seen: Facts,
     orders: Vec<Order>,
     /// The number of groups that were examined.
     examined: usize,
@@ -98,7 +97,7 @@ impl Node {
         // Log the hand-over order before writing the hand-over marker. Otherwise no node would know
         // the successor.
         let is_logged = self.views.views.cluster.hand_over == newest.views().cluster.hand_over;
-        let successor = seen.next_disk_owner_with(self.planner, newest, next_position(newest));
+        let successor = seen.next_disk_owner(self.planner, newest, next_position(newest));
         if is_logged && successor.is_some() {
             self.start_hand_over();
         }
@@ -106,7 +105,6 @@ impl Node {
 
     /// Makes the node panic if a planning round differs from a round over all groups. For the
     /// simulator.
-    #[doc(hidden)]
     pub const fn verify_plans(&mut self) {
         self.verifies_plans = true;
     }
@@ -154,7 +152,7 @@ impl Node {
     fn plan_full_round(&self, now: Now, newest: &Database) -> Round {
         let (seen, next) = (self.planner_input_for(now.at, None), next_position(newest));
         Round {
-            orders: seen.plan_with(self.planner, newest, next, now.clock),
+            orders: seen.plan(self.planner, newest, next, now.clock),
             examined: newest.views().groups.len(),
             seen,
         }
@@ -166,7 +164,7 @@ impl Node {
         now: Instant,
         views: &Views,
         groups: &[&Group],
-    ) -> Facts<'static> {
+    ) -> Facts {
         // Each group is looked up in every node's state, which for many is slower than reading all.
         if groups.len() > LOOKED_UP_GROUPS_MAX {
             return self.planner_input_for(now, None);
@@ -205,7 +203,8 @@ impl Node {
             if let Some(other) = other.filter(|one| one.member).filter(knows_epoch) {
                 // A service that has just started may still be querying its monitors.
                 let state = states.all.get(node);
-                let has_reported = state.is_some_and(|state| Some(state.life) == other.life);
+                let has_reported =
+                    state.is_some_and(|state| Some(state.incarnation) == other.incarnation);
                 let query_time = if has_reported {
                     Duration::ZERO
                 } else {
@@ -276,7 +275,7 @@ impl Node {
     /// Returns a group's state, examining only the groups that affect it.
     #[must_use]
     pub fn state_of(&self, now: Now, group: &str) -> Option<State> {
-        let database = self.copy().database();
+        let database = self.replica().database();
         let seen = self.group_facts(now.at, group);
         seen.state_of(database, now.clock, group)
     }
@@ -284,7 +283,7 @@ impl Node {
     /// Returns a group's state and the nodes that could take it.
     #[must_use]
     pub fn standing_of(&self, now: Now, group: &str) -> Option<Standing> {
-        let database = self.copy().database();
+        let database = self.replica().database();
         let seen = self.group_facts(now.at, group);
         seen.standing(database, now.clock, group)
     }
@@ -292,7 +291,7 @@ impl Node {
     /// Returns a group on `node` that the planner is about to move away, if any.
     #[must_use]
     pub fn first_to_leave(&self, now: Now, node: &str) -> Option<&str> {
-        let database = self.copy().database();
+        let database = self.replica().database();
         let mut assigned = database.views().groups_on(node);
         let known = assigned
             .clone()
@@ -308,7 +307,7 @@ impl Node {
         &self,
         now: Instant,
         groups: Option<&BTreeSet<String>>,
-    ) -> Facts<'static> {
+    ) -> Facts {
         let cold = self.term.is_some_and(|term| {
             term.cold && now.saturating_since(term.since) < self.times.cold_start
         });

@@ -1,13 +1,11 @@
 //! Connects [power fencing](crate::power) to membership, the log and the driver.
 
 use super::planning::next_position;
-use super::reporting::Reporting;
 use super::{Node, Now, Output};
 use crate::Instant;
 use crate::change::{Verb, code};
 use crate::database::{Database, Refusal};
 use crate::ids::{Epoch, NodeNumber};
-use crate::level::Level;
 use crate::placement;
 use crate::power::{
     AUTHOR, AgentResult, Agents, Attendance, Checks, Confirmation, Facts, Fencer, Guard, Guards,
@@ -46,7 +44,6 @@ pub(super) struct PowerState {
     has_handed_over: bool,
 }
 
-#[doc(hidden)]
 impl Node {
     /// Handles the end of a fence agent.
     pub fn on_agent_result(&mut self, now: Now, run: u64, result: AgentResult) {
@@ -167,7 +164,7 @@ impl Node {
         self.hand_over_if_fenced(&seen);
     }
 
-    fn attendance(&self, seen: &placement::Facts<'_>) -> Attendance {
+    fn attendance(&self, seen: &placement::Facts) -> Attendance {
         let mut attendance = Attendance::default();
         for node in self.views().nodes.values().filter(|node| !node.evicted) {
             let confirmed = node.power.request.and_then(|request| request.confirmed);
@@ -203,7 +200,7 @@ impl Node {
         &mut self,
         now: Now,
         durable: &views::Node,
-        seen: &placement::Facts<'_>,
+        seen: &placement::Facts,
         attendance: &Attendance,
     ) -> Option<()> {
         let newest = self.local_replica.ordering()?.newest().reader_snapshot();
@@ -224,7 +221,6 @@ impl Node {
             silence_within: self.silence_within(),
             node,
             noticed_within: self.times.member_loss_timeout() * 2,
-            logs_each_off: newest.views().cluster.has_level(Level::FOUR),
             attendance,
             is_deaf: node.number != self.me && !self.membership.is_heard_by(node.number),
             is_owner: node.number == self.me,
@@ -232,7 +228,7 @@ impl Node {
             incarnation: self
                 .others()
                 .find(|peer| peer.node == node.number)
-                .and_then(|peer| peer.life),
+                .and_then(|peer| peer.incarnation),
             is_member: seen.is_member(name),
             has_groups: newest.views().index.group_count_on(name) > 0,
             lease_is_over,
@@ -275,7 +271,7 @@ impl Node {
         now: Instant,
         newest: &Views,
         node: &views::Node,
-        seen: &placement::Facts<'_>,
+        seen: &placement::Facts,
     ) -> Option<Restriction> {
         let guards = self.power.agents.guards;
         if self.membership.is_fenced(self.me) && guards.stands(Guard::FencedOwnerFencesNobody) {
@@ -319,7 +315,7 @@ impl Node {
 
     /// Hands the disk to a member if this owner may be switched off at any moment. It does so only
     /// once, because each new epoch restarts the wait that closes the request.
-    fn hand_over_if_fenced(&mut self, seen: &placement::Facts<'_>) {
+    fn hand_over_if_fenced(&mut self, seen: &placement::Facts) {
         if !self.membership.is_fenced(self.me) || self.power.has_handed_over || !self.may_park() {
             return;
         }

@@ -7,7 +7,6 @@ use crate::membership::Role;
 use crate::power::{AUTHOR, CHECKERS, CheckTarget, DeviceCheck, Fencer, Record};
 use std::collections::BTreeMap;
 
-#[doc(hidden)]
 impl Node {
     /// Checks all power devices again, for example because a secret has changed.
     pub fn recheck_power_devices(&mut self, now: Now) {
@@ -32,7 +31,7 @@ impl Node {
         };
         let owner = owner.filter(|_| self.lease.runs(now.at));
         let peers = self.others().filter(|peer| peer.member);
-        let peers = peers.filter_map(|peer| Some((peer.node, peer.life?)));
+        let peers = peers.filter_map(|peer| Some((peer.node, peer.incarnation?)));
         let members: BTreeMap<NodeNumber, Incarnation> =
             peers.chain([(self.me, self.incarnation)]).collect();
         let successors = members.keys().copied().filter(|node| Some(*node) != owner);

@@ -2,7 +2,6 @@
 
 use super::{Node, Now};
 use crate::Instant;
-use crate::level::Level;
 use crate::placement::{self, Prospects};
 use crate::resource::{Setback, Situation};
 use crate::views::{Group, OnFailure, Resource, instance_name};
@@ -20,7 +19,7 @@ impl Node {
     /// Updates the situations. Call this before the runner's reports are collected.
     pub(super) fn update_situations(&mut self, now: Now) {
         let is_due = now.at >= self.situations_at + self.full_pass_interval();
-        if !is_due || !self.views().cluster.has_level(Level::FOUR) {
+        if !is_due {
             return;
         }
         self.situations_at = now.at;
@@ -40,7 +39,7 @@ impl Node {
         let mut situations = BTreeMap::new();
         if !groups.is_empty() {
             let seen = self.planner_input_about(now.at, views, &groups);
-            let all = placement::prospects(self.copy().database(), &seen, now.clock, &groups);
+            let all = placement::prospects(self.replica().database(), &seen, now.clock, &groups);
             for (group, prospects) in groups.into_iter().zip(all) {
                 situations.insert(group.name.clone(), self.situation(now.at, group, prospects));
             }

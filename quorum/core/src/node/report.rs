@@ -4,9 +4,10 @@
 //! it does not know, so a new field needs only a default, while a new variant needs a new level.
 
 use crate::SharedMap;
-use crate::copies::internal::MoveLosses;
+use crate::copies::MoveLosses;
 use crate::guest::Notice;
 use crate::ids::{Incarnation, NodeNumber, Position};
+use crate::migration::{SOURCE_SUFFIX, TARGET_SUFFIX};
 use crate::placement::Gap;
 use crate::reach::Reach;
 use crate::resource::{GroupReport, GroupStage};
@@ -23,7 +24,7 @@ pub const NOT_SERVED: &str = "cannot be served";
 pub struct NodeReport {
     /// The node's incarnation.
     #[n(0)]
-    pub life: Incarnation,
+    pub incarnation: Incarnation,
     /// A sequence number within the incarnation. A later report replaces an earlier one, regardless
     /// of arrival order.
     #[n(1)]
@@ -138,9 +139,9 @@ impl Findings {
 impl NodeReport {
     /// Creates an empty report.
     #[must_use]
-    pub fn new(life: Incarnation, number: u64) -> Self {
+    pub fn new(incarnation: Incarnation, number: u64) -> Self {
         Self {
-            life,
+            incarnation,
             number,
             groups: SharedMap::default(),
             endpoints: SharedMap::default(),
@@ -167,5 +168,14 @@ impl NodeReport {
             report.stage != GroupStage::Stopped && report.assignment != Position::START
         })?;
         Some(group)
+    }
+}
+
+impl Endpoint {
+    /// Returns the endpoint that a monitor runs as the group `name`.
+    pub(super) fn named(name: &str) -> Option<Self> {
+        let group = |suffix| name.strip_suffix(suffix).map(str::to_owned);
+        let source = group(SOURCE_SUFFIX).map(Self::Source);
+        source.or_else(|| group(TARGET_SUFFIX).map(Self::Target))
     }
 }

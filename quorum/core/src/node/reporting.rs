@@ -1,75 +1,33 @@
 //! Assembles this node's report, and lets the driver read the reports of all nodes.
 
-use super::report::{AgentReplies, Findings, NodeReport};
+use super::report::{AgentReplies, Endpoint, Findings, NodeReport};
 use super::{Node, Now};
-use crate::compat::pseudo_groups::endpoint_named;
-use crate::copies::internal::MoveLosses;
+use crate::copies::MoveLosses;
 use crate::guest::Notice;
 use crate::ids::NodeNumber;
 use crate::placement::{Facts, needed_for};
 use crate::{Instant, SharedMap};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The facts that a driver gives to a [`Node`], and gets from it.
-pub trait Reporting {
-    /// Declares that the driver reads only [`Self::reports`], which saves a copy of every report.
-    /// [`Node::states`] is then empty.
-    #[must_use]
-    fn without_released_states(self) -> Self;
-
-    /// Sets what this node can reach and use.
-    fn set_findings(&mut self, now: Now, findings: Findings);
-
+impl Node {
     /// Sets [`Findings::agents`], which [`Self::set_findings`] leaves unchanged.
-    fn set_agent_replies(&mut self, now: Now, replies: AgentReplies);
-
-    /// Sets [`Findings::move_losses`], which [`Self::set_findings`] leaves unchanged.
-    fn set_move_losses(&mut self, now: Now, losses: BTreeMap<String, MoveLosses>);
-
-    /// Sets the groups that cannot run here because something is missing, each with the reason,
-    /// and this node's findings about guests.
-    fn set_obstacles(
-        &mut self,
-        now: Now,
-        unfit: BTreeMap<String, String>,
-        notices: BTreeMap<(String, Notice), String>,
-    );
-
-    /// Returns the last report of each node.
-    fn reports(&self) -> &BTreeMap<NodeNumber, NodeReport>;
-
-    /// Returns the planner's current input. The owner builds it from its lease table, and other
-    /// nodes build it from heartbeats.
-    fn facts(&self, now: Instant) -> Facts<'static>;
-
-    /// Like [`Self::facts`], but without groups, so that the cost does not depend on their number.
-    fn node_facts(&self, now: Instant) -> Facts<'static>;
-
-    /// Like [`Self::facts`], but with only the reports that affect a group or its instances.
-    fn group_facts(&self, now: Instant, group: &str) -> Facts<'static>;
-}
-
-impl Reporting for Node {
-    fn without_released_states(mut self) -> Self {
-        self.states.released.disable();
-        self
-    }
-
-    fn set_agent_replies(&mut self, now: Now, replies: AgentReplies) {
+    pub fn set_agent_replies(&mut self, now: Now, replies: AgentReplies) {
         if self.findings.agents.as_ref() != Some(&replies) {
             self.findings.agents = Some(replies);
             self.propagate_outputs(now);
         }
     }
 
-    fn set_move_losses(&mut self, now: Now, losses: BTreeMap<String, MoveLosses>) {
+    /// Sets [`Findings::move_losses`], which [`Self::set_findings`] leaves unchanged.
+    pub fn set_move_losses(&mut self, now: Now, losses: BTreeMap<String, MoveLosses>) {
         if self.findings.move_losses != losses {
             self.findings.move_losses = losses;
             self.propagate_outputs(now);
         }
     }
 
-    fn set_findings(&mut self, now: Now, mut findings: Findings) {
+    /// Sets what this node can reach and use.
+    pub fn set_findings(&mut self, now: Now, mut findings: Findings) {
         findings.move_losses.clone_from(&self.findings.move_losses);
         findings.agents.clone_from(&self.findings.agents);
         if self.findings != findings {
@@ -78,7 +36,9 @@ impl Reporting for Node {
         }
     }
 
-    fn set_obstacles(
+    /// Sets the groups that cannot run here because something is missing, each with the reason,
+    /// and this node's findings about guests.
+    pub fn set_obstacles(
         &mut self,
         now: Now,
         unfit: BTreeMap<String, String>,
@@ -96,25 +56,32 @@ impl Reporting for Node {
         self.propagate_outputs(now);
     }
 
-    fn reports(&self) -> &BTreeMap<NodeNumber, NodeReport> {
+    /// Returns the last report of each node.
+    #[must_use]
+    pub const fn reports(&self) -> &BTreeMap<NodeNumber, NodeReport> {
         &self.states.all
     }
 
-    fn facts(&self, now: Instant) -> Facts<'static> {
+    /// Returns the planner's current input. The owner builds it from its lease table, and other
+    /// nodes build it from heartbeats.
+    #[must_use]
+    pub fn facts(&self, now: Instant) -> Facts {
         self.planner_input_for(now, None)
     }
 
-    fn node_facts(&self, now: Instant) -> Facts<'static> {
+    /// Like [`Self::facts`], but without groups, so that the cost does not depend on their number.
+    #[must_use]
+    pub fn node_facts(&self, now: Instant) -> Facts {
         self.planner_input_for(now, Some(&BTreeSet::new()))
     }
 
-    fn group_facts(&self, now: Instant, group: &str) -> Facts<'static> {
-        let groups = needed_for(self.copy().database().views(), group);
+    /// Like [`Self::facts`], but with only the reports that affect a group or its instances.
+    #[must_use]
+    pub fn group_facts(&self, now: Instant, group: &str) -> Facts {
+        let groups = needed_for(self.replica().database().views(), group);
         self.planner_input_for(now, Some(&groups))
     }
-}
 
-impl Node {
     /// Replaces this node's report if anything in it has changed.
     pub(super) fn update_own_report(&mut self, now: Now) {
         if self.runner.is_awaiting_inventory() {
@@ -131,7 +98,7 @@ impl Node {
         let (mut groups, mut endpoints) = known.unwrap_or_default();
         for name in self.runner.take_changed_groups() {
             let report = self.runner.report_of(&name);
-            has_changed |= match endpoint_named(&name) {
+            has_changed |= match Endpoint::named(&name) {
                 Some(endpoint) => endpoints.update(endpoint, report),
                 None => groups.update(name, report),
             };
@@ -139,7 +106,7 @@ impl Node {
         if has_changed {
             self.state_number += 1;
             let report = NodeReport {
-                life: self.incarnation,
+                incarnation: self.incarnation,
                 number: self.state_number,
                 groups,
                 endpoints,

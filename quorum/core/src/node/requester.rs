@@ -11,7 +11,7 @@ pub(super) enum Requester {
     /// A client that has timed out, and was told that its change is queued. It may undo the change
     /// with its next request, so all later requests of clients wait for the reply to this one.
     LateClient,
-    /// The caller of `Node::ask` or `Node::ask_all`.
+    /// The caller of `Node::ask`.
     Driver,
     Part(ServicePart),
     DiskManager,

@@ -126,10 +126,6 @@ impl Requests {
         }
     }
 
-    pub(super) fn was_sent(&self, ticket: u64) -> bool {
-        self.delivery(ticket) != Delivery::Unsent
-    }
-
     fn delivery(&self, ticket: u64) -> Delivery {
         self.pending
             .get(&ticket)
@@ -309,7 +305,7 @@ impl Requests {
 
 /// The requests of a node's clients, which must not overtake one whose client has timed out.
 pub trait ClientRequests {
-    /// Like [`Node::ask_all`]. Later requests must have higher tickets.
+    /// Submits several requests at once. Later requests must have higher tickets.
     fn ask_for_clients(&mut self, now: Now, asked: Vec<(u64, Request, Option<Consent>)>);
 
     /// Records that the client with this ticket has timed out. Returns whether its request stays
@@ -386,13 +382,6 @@ impl Node {
     /// allocates the tickets above 2^62, so a driver that chooses its own must use lower ones.
     pub fn ask(&mut self, now: Now, ticket: u64, request: Request) {
         self.take_requests(vec![(ticket, request)], true, Requester::Driver);
-        self.propagate_outputs(now);
-    }
-
-    /// Submits a batch of new requests, each with its ticket. When a request is first sent, its id
-    /// is stamped with the replica's current position.
-    pub fn ask_all(&mut self, now: Now, asked: Vec<(u64, Request)>) {
-        self.take_requests(asked, false, Requester::Driver);
         self.propagate_outputs(now);
     }
 
@@ -503,7 +492,8 @@ impl Node {
                 code: crate::change::code::USAGE,
                 text: why.to_string(),
             })?;
-            let validate = || change.validate_against(newest, &seen, position, self.node_limit);
+            let validate =
+                || change.validate_with_node_limit(newest, &seen, position, self.node_limit);
             let effects = objection.map_or_else(validate, Err)?;
             // Repeating a change that has already been made is harmless in any state.
             outdated

@@ -67,7 +67,7 @@ impl Node {
     pub(super) fn scrub_memory(&mut self, now: Now) {
         let databases: &[&Database] = if let LocalReplica::Ordering(ordering) = &self.local_replica
         {
-            &[ordering.copy().database(), ordering.newest()]
+            &[ordering.replica().database(), ordering.newest()]
         } else {
             &[self.local_replica.replica().database()]
         };
@@ -78,8 +78,8 @@ impl Node {
         // before discarding it.
         let follows = matches!(self.membership.role(now.at), Role::Member { owner } if self.links.contains(&owner));
         match &mut self.local_replica {
-            LocalReplica::Follower(copy) if follows => {
-                if let Some(aside) = copy.check() {
+            LocalReplica::Follower(replica) if follows => {
+                if let Some(aside) = replica.check() {
                     self.set_replica_aside(now, aside);
                     // Report the now empty replica to the owner.
                     self.reported_to = None;

@@ -5,7 +5,6 @@ use super::{Node, Now};
 use crate::Instant;
 use crate::database::Effect;
 use crate::ids::{Incarnation, NodeNumber};
-use crate::level::Level;
 use crate::placement::{Facts, HICCUPS_MAX, Order, tolerance_left};
 use crate::views::{Measurement, TOLERANCE_MAX_S, key};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +27,7 @@ impl Node {
         let is_fresh = self
             .term
             .is_some_and(|term| now.at >= term.since + challenge_wait);
-        if !is_fresh || !self.views().cluster.has_level(Level::FOUR) {
+        if !is_fresh {
             return;
         }
         let others = self.membership.others();
@@ -42,10 +41,7 @@ impl Node {
 
     /// Adds the silences to the planner's input. The owner counts from a node's last lease, so that
     /// stray heartbeats do not extend a wait.
-    pub(super) fn mark_silences(&self, seen: &mut Facts<'_>) {
-        if !self.views().cluster.has_level(Level::FOUR) {
-            return;
-        }
+    pub(super) fn mark_silences(&self, seen: &mut Facts) {
         // A lease is counted from a proof of ownership, which is a little older than the grant.
         let proof_age = self.times.arbitration.defend_interval;
         let leased = self.times.lease.saturating_sub(proof_age);
@@ -70,7 +66,7 @@ impl Node {
     }
 
     /// Returns when the next group stops waiting for its silent node.
-    pub(super) fn next_tolerance_end(&self, now: Now, seen: &Facts<'_>) -> Option<Instant> {
+    pub(super) fn next_tolerance_end(&self, now: Now, seen: &Facts) -> Option<Instant> {
         let views = self.views();
         let lost = views
             .nodes
@@ -90,9 +86,7 @@ impl Node {
             let node = views.nodes.values().find(|node| node.number == number);
             let hiccup = Measurement::new(now.clock.wall_ms, span);
             let seconds = hiccup.seconds;
-            let counts = span >= self.times.lease
-                && seconds <= TOLERANCE_MAX_S
-                && views.cluster.has_level(Level::FOUR);
+            let counts = span >= self.times.lease && seconds <= TOLERANCE_MAX_S;
             let Some(node) = node.filter(|node| counts && !node.evicted) else {
                 continue;
             };
@@ -118,14 +112,16 @@ impl Node {
         let mut ended = Vec::new();
         for other in self.membership.others() {
             if !other.heard {
-                if let Some(incarnation) = other.life {
+                if let Some(incarnation) = other.incarnation {
                     let known = self.silences.since.entry(other.node);
                     known.or_insert((incarnation, other.since));
                 }
             } else if other.member {
                 self.silences.partitioned.remove(&other.node);
                 let silence = self.silences.since.remove(&other.node);
-                if let Some((_, since)) = silence.filter(|(known, _)| other.life == Some(*known)) {
+                if let Some((_, since)) =
+                    silence.filter(|(known, _)| other.incarnation == Some(*known))
+                {
                     let span = other.since.saturating_since(since);
                     ended.push((other.node, span + self.times.member_loss_timeout()));
                 }

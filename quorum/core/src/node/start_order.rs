@@ -52,7 +52,7 @@ impl Node {
             .iter()
             .flat_map(|group| placement::needed_for(views, group));
         let seen = self.planner_input_for(now.at, Some(&needed.collect()));
-        let database = self.copy().database();
+        let database = self.replica().database();
         let blocked = placement::blocked_by_start_order(database, &seen, now.clock, groups);
         waiting.extend(blocked);
         self.runner.set_held_back_groups(now.at, waiting);

@@ -16,7 +16,6 @@ use super::{Node, Now};
 use crate::Instant;
 use crate::database::Effect;
 use crate::ids::NodeNumber;
-use crate::level::Level;
 use crate::placement::Order;
 use crate::resource::{GroupReport, GroupStage, State};
 use crate::views::{Group, Measurement, Views, key};
@@ -107,7 +106,7 @@ impl Node {
             .local_replica
             .ordering()
             .map(|one| one.newest().views());
-        let Some(views) = newest.filter(|views| views.cluster.has_level(Level::FOUR)) else {
+        let Some(views) = newest else {
             return Vec::new();
         };
         let orders = ended.iter().filter_map(|(name, spans)| {
@@ -142,4 +141,12 @@ fn update_record(group: &Group, span: Duration, wall_ms: u64) -> Option<Order> {
             start.seconds
         ),
     })
+}
+
+impl Group {
+    /// Returns the longest start of `group` that the cluster has recorded, in seconds.
+    #[must_use]
+    pub fn longest_start_s(&self) -> Option<u32> {
+        self.longest_start.map(|start| start.seconds)
+    }
 }

@@ -3,7 +3,6 @@
 use super::report::NodeReport;
 use super::start_times::StartTimes;
 use super::state_delta::StateVersion;
-use crate::compat::states::ReleasedStates;
 use crate::guest::Notice;
 use crate::ids::{NodeNumber, Position};
 use crate::membership;
@@ -29,7 +28,6 @@ pub(super) struct States {
     /// The reports of a failure, an obstacle or a stop, as pairs of node and group.
     pub(super) troubled: SharedMap<(NodeNumber, String), ()>,
     pub(super) start_times: StartTimes,
-    pub(super) released: ReleasedStates,
 }
 
 /// Returns whether a report extends a group's uptime. A group stays online after a failure that
@@ -51,7 +49,7 @@ impl States {
         let has_restarted = self
             .all
             .get(&node)
-            .is_some_and(|old| old.life != state.life);
+            .is_some_and(|old| old.incarnation != state.incarnation);
         let none = SharedMap::default();
         let known = self.all.get(&node).map_or(&none, |known| &known.groups);
         let online = self.online.entry(node).or_default();
@@ -75,7 +73,6 @@ impl States {
             }
         }
         self.index_foreign_guests(node, &state);
-        self.released.follow(node, self.all.get(&node), &state);
         self.all.insert(node, state);
         self.changed = true;
     }
@@ -109,7 +106,7 @@ impl States {
         other: &membership::PeerView,
         times: &ClusterTimes,
     ) -> Duration {
-        let present = |state: &&NodeReport| Some(state.life) == other.life;
+        let present = |state: &&NodeReport| Some(state.incarnation) == other.incarnation;
         let state = self.all.get(&other.node).filter(present);
         let has_freezer = state.is_some_and(|state| state.has_freezer);
         times.stop(!has_freezer)

@@ -22,14 +22,14 @@ pub struct StateVersion {
 impl StateVersion {
     pub(super) const fn of(state: &NodeReport) -> Self {
         Self {
-            incarnation: state.life,
+            incarnation: state.incarnation,
             number: state.number,
         }
     }
 
     /// Returns whether this is the version of `state`, or a later one of the same incarnation.
     pub(super) fn covers(self, state: &NodeReport) -> bool {
-        self.incarnation == state.life && self.number >= state.number
+        self.incarnation == state.incarnation && self.number >= state.number
     }
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct Removed {
 impl ReportDelta {
     /// Returns the changes from `base` to `state`.
     pub(crate) fn between(base: Option<&NodeReport>, state: &NodeReport) -> Self {
-        let base = base.filter(|base| base.life == state.life);
+        let base = base.filter(|base| base.incarnation == state.incarnation);
         let mut changed = state.clone();
         let removed = base.map_or_else(Removed::default, |base| Removed {
             groups: keep_changed(&mut changed.groups, &base.groups),
@@ -126,7 +126,8 @@ pub(crate) fn add_unchanged<K: Ord + Clone, V: Clone>(
 mod tests {
     use super::*;
     use crate::ids::Position;
-    use crate::node::{Exchanged, Message, Reports};
+    use crate::node::state_exchange::Exchanged;
+    use crate::node::{Message, Reports};
     use crate::resource::{GroupReport, GroupStage};
     use GroupStage::{Online, Pending};
 

@@ -1,7 +1,6 @@
 //! Distributes the nodes' runtime states. Members report to the owner, which forwards to all.
 //!
-//! A small cluster, and any cluster below protocol level 3, sends complete states after each
-//! change. Other clusters send deltas:
+//! A small cluster sends complete states after each change. Other clusters send deltas:
 //!
 //! ```text
 //!   member                         owner
@@ -16,18 +15,15 @@
 //!
 //! The owner keeps no record of what each member has. Messages are lost only together with their
 //! connection, and the next connection starts by comparing versions. Every node handles both forms,
-//! so nodes need not switch between them at the same moment. The same holds for the encoding, which
-//! changes at level 5.
+//! so nodes need not switch between them at the same moment.
 
 use super::report::NodeReport;
 use super::state_delta::{ReportDelta, StateVersion};
 use super::{Message, Node, Now, Output};
 use crate::Instant;
-use crate::compat::states::to_older_message;
 use crate::ids::NodeNumber;
-use crate::level::Level;
 use minicbor::{Decode, Encode};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Maximum number of nodes in a cluster that sends complete states, which need no round trip.
@@ -44,7 +40,7 @@ const FORWARD_INTERVAL_PER_NODE: Duration = Duration::from_millis(2);
 pub struct Reports(#[n(0)] pub(super) Box<Exchanged>);
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
-pub(crate) enum Exchanged {
+pub(super) enum Exchanged {
     /// To the owner: the sender's report.
     #[n(0)]
     Own(#[n(0)] NodeReport),
@@ -59,13 +55,21 @@ pub(crate) enum Exchanged {
     AllDeltas(#[n(0)] BTreeMap<NodeNumber, ReportDelta>),
 }
 
-/// Returns the nodes that a message from `sender` is about.
-#[must_use]
-pub fn reported_nodes(reports: &Reports, sender: NodeNumber) -> Vec<NodeNumber> {
-    match &*reports.0 {
-        Exchanged::Own(_) | Exchanged::OwnDelta(_) => vec![sender],
-        Exchanged::All(all) => all.keys().copied().collect(),
-        Exchanged::AllDeltas(all) => all.keys().copied().collect(),
+impl Reports {
+    /// Returns the message in which a node sends its own report.
+    #[must_use]
+    pub fn own(report: NodeReport) -> Self {
+        Self(Box::new(Exchanged::Own(report)))
+    }
+
+    /// Returns the nodes that this message from `sender` is about.
+    #[must_use]
+    pub fn nodes(&self, sender: NodeNumber) -> Vec<NodeNumber> {
+        match &*self.0 {
+            Exchanged::Own(_) | Exchanged::OwnDelta(_) => vec![sender],
+            Exchanged::All(all) => all.keys().copied().collect(),
+            Exchanged::AllDeltas(all) => all.keys().copied().collect(),
+        }
     }
 }
 
@@ -79,6 +83,8 @@ pub(super) struct StateExchange {
     forwarded: BTreeMap<NodeNumber, NodeReport>,
     /// Whether changes are waiting to be forwarded.
     is_pending: bool,
+    /// The nodes that have sent a [`Message::EarlyReport`].
+    unread: BTreeSet<NodeNumber>,
     /// The earliest time for the next batch of deltas.
     next_batch_at: Instant,
 }
@@ -120,12 +126,12 @@ impl Node {
         }
     }
 
-    /// Switches between complete states and deltas when the cluster's size or level changes.
+    /// Switches between complete states and deltas when the cluster's size changes.
     fn choose_state_form(&mut self) {
         let views = self.views();
         let is_small =
             views.nodes.len() <= SMALL_NODES_MAX && views.groups.len() <= SMALL_GROUPS_MAX;
-        let uses_deltas = !is_small && views.cluster.has_level(Level::THREE);
+        let uses_deltas = !is_small;
         if self.exchange.uses_deltas != uses_deltas {
             self.exchange.uses_deltas = uses_deltas;
             self.states.changed = true;
@@ -208,11 +214,7 @@ impl Node {
     }
 
     fn send_reports(&mut self, to: Vec<NodeNumber>, reports: Exchanged) {
-        let message = if self.views().cluster.has_level(Level::FIVE) {
-            Message::Reports(Reports(Box::new(reports)))
-        } else {
-            to_older_message(&reports)
-        };
+        let message = Message::Reports(Reports(Box::new(reports)));
         self.push(Output::Message(to, message));
     }
 
@@ -222,6 +224,18 @@ impl Node {
             Exchanged::OwnDelta(delta) => self.on_state_delta(now, from, delta),
             Exchanged::All(states) => self.on_states(now, from, states),
             Exchanged::AllDeltas(deltas) => self.on_state_deltas(now, from, deltas),
+        }
+    }
+
+    pub(super) fn on_early_report(&mut self, from: NodeNumber) {
+        self.exchange.unread.insert(from);
+    }
+
+    /// Asks again for a report that was skipped. Called for each datagram, and not at once, because
+    /// the reply has the same encoding for as long as the sender's replica is behind.
+    pub(super) fn request_unread_report(&mut self, from: NodeNumber) {
+        if self.exchange.unread.remove(&from) {
+            self.push(Output::Message(vec![from], Message::WantState));
         }
     }
 

@@ -1,7 +1,7 @@
 //! Connects the runner's steps to the driver.
 
 use super::{Node, Now};
-use crate::resource::internal::{Step, StepAnswer, StepId, StepOutput, Stepping};
+use crate::resource::{Step, StepAnswer, StepId, StepOutput, Stepping};
 
 impl Stepping for Node {
     type Time = Now;

@@ -4,11 +4,9 @@ use super::{Node, Now};
 use crate::Instant;
 use crate::followed::Tracker;
 use crate::ids::Position;
-use crate::resource::internal::{CachedWrites, set_overdue_teardowns};
-use crate::resource::{State, StorageAccess};
+use crate::resource::{CachedWrites, State, StorageAccess};
 use std::collections::BTreeSet;
 
-#[doc(hidden)]
 impl Node {
     /// Returns what an assignment may do with its unfenced storage.
     #[must_use]
@@ -24,47 +22,51 @@ impl Node {
     }
 }
 
-/// Sets the state of a group's unfenced storage. `None` means that it is drained.
-pub fn set_cached_writes(node: &mut Node, now: Now, group: &str, state: Option<CachedWrites>) {
-    node.runner.set_cached_writes(now.at, group, state);
-    node.propagate_outputs(now);
-}
-
-/// Returns whether this node may be running or cleaning up the group, under any assignment.
-#[must_use]
-pub fn may_be_running(node: &Node, group: &str) -> bool {
-    node.runner.may_be_running(group)
-}
-
-/// Sets whether the report that `group` has stopped waits for the release of its data disks.
-pub fn set_reserving(node: &mut Node, now: Now, group: &str, is_reserving: bool) {
-    node.runner.set_reserving(group, is_reserving);
-    node.propagate_outputs(now);
-}
-
-/// Returns the states of the group's resources on this node, under its current assignment.
-pub fn resource_states<'a>(
-    node: &'a Node,
-    group: &str,
-) -> impl Iterator<Item = (&'a String, &'a State)> + use<'a> {
-    node.runner.resource_states(group)
-}
-
-/// Polls `tracker` with the node's replica and runner. Returns whether the node may have outputs.
-pub fn poll_files(node: &mut Node, now: Now, tracker: &mut Tracker) -> bool {
-    let database = node.local_replica.replica().database();
-    let has_changed = tracker.poll(now.at, database, &mut node.runner);
-    if has_changed {
-        node.propagate_outputs(now);
+impl Node {
+    /// Returns whether this node may be running or cleaning up the group, under any assignment.
+    #[must_use]
+    pub fn may_be_running(&self, group: &str) -> bool {
+        self.runner.may_be_running(group)
     }
-    has_changed
-}
 
-/// Calls [`set_overdue_teardowns`], and publishes a change. Returns whether there was one.
-pub fn report_overdue_teardowns(node: &mut Node, now: Now, groups: BTreeSet<String>) -> bool {
-    let has_changed = set_overdue_teardowns(&mut node.runner, groups);
-    if has_changed {
-        node.propagate_outputs(now);
+    /// Calls [`Runner::set_overdue_teardowns`], and publishes a change. Returns whether there was
+    /// one.
+    pub fn report_overdue_teardowns(&mut self, now: Now, groups: BTreeSet<String>) -> bool {
+        let has_changed = self.runner.set_overdue_teardowns(groups);
+        if has_changed {
+            self.propagate_outputs(now);
+        }
+        has_changed
     }
-    has_changed
+
+    /// Returns the states of the group's resources on this node, under its current assignment.
+    pub fn resource_states<'a>(
+        &'a self,
+        group: &str,
+    ) -> impl Iterator<Item = (&'a String, &'a State)> + use<'a> {
+        self.runner.resource_states(group)
+    }
+
+    /// Sets the state of a group's unfenced storage. `None` means that it is drained.
+    pub fn set_cached_writes(&mut self, now: Now, group: &str, state: Option<CachedWrites>) {
+        self.runner.set_cached_writes(now.at, group, state);
+        self.propagate_outputs(now);
+    }
+
+    /// Sets whether the report that `group` has stopped waits for the release of its data disks.
+    pub fn set_reserving(&mut self, now: Now, group: &str, is_reserving: bool) {
+        self.runner.set_reserving(group, is_reserving);
+        self.propagate_outputs(now);
+    }
+
+    /// Polls `tracker` with the node's replica and runner. Returns whether the node may have
+    /// outputs.
+    pub fn poll_files(&mut self, now: Now, tracker: &mut Tracker) -> bool {
+        let database = self.local_replica.replica().database();
+        let has_changed = tracker.poll(now.at, database, &mut self.runner);
+        if has_changed {
+            self.propagate_outputs(now);
+        }
+        has_changed
+    }
 }

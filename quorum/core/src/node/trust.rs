@@ -96,10 +96,16 @@ impl Node {
     /// Returns the cutoff position for starting groups. Older assignments may keep running, but
     /// must not be started.
     pub(super) fn first_startable_position(&self, present: Position) -> Position {
+        if self.replica().database().views().needs_migration() {
+            return Position {
+                place: present.place + 1,
+                ..present
+            };
+        }
         if self.trust.is_trusted {
             return Position::START;
         }
-        let first = continuity::term_epochs(self.copy().database()).last();
+        let first = continuity::term_epochs(self.replica().database()).last();
         Position {
             epoch: first.unwrap_or(present.epoch),
             place: 0,

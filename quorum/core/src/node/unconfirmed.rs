@@ -15,14 +15,16 @@ use crate::membership::Role;
 /// unconfirmed copy.
 #[must_use]
 pub fn node_directory(node: &Node) -> &Database {
-    node.unconfirmed.as_ref().unwrap_or(node.copy().database())
+    node.unconfirmed
+        .as_ref()
+        .unwrap_or(node.replica().database())
 }
 
 impl Node {
     /// Handles a log that only a minority of the disks is known to have.
     pub(crate) fn on_unconfirmed_log(&mut self, now: Now, log: Database) {
         let views = log.views();
-        if self.copy().position() != Position::START
+        if self.replica().position() != Position::START
             || self.membership.role(now.at) != Role::Seeking
             || log.cluster() != Some(self.cluster)
             || (self.membership).knows_recovery_after(views.cluster.disk_since)

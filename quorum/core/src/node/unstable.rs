@@ -30,7 +30,7 @@ impl UnstableGroups {
     pub(super) fn update<'a>(
         &mut self,
         views: &'a Views,
-        seen: &Facts<'_>,
+        seen: &Facts,
         states: &BTreeMap<NodeNumber, NodeReport>,
     ) -> Vec<&'a Group> {
         let period = longest_wait_for_group(views);
@@ -49,10 +49,10 @@ impl UnstableGroups {
         );
         self.groups = views.groups.clone();
         for node in views.nodes.values() {
-            let incarnation = seen.nodes.get(&node.name).and_then(|one| one.life);
+            let incarnation = seen.nodes.get(&node.name).and_then(|one| one.incarnation);
             let state = states
                 .get(&node.number)
-                .filter(|state| Some(state.life) == incarnation);
+                .filter(|state| Some(state.incarnation) == incarnation);
             let reports = state.map(|state| state.groups.clone()).unwrap_or_default();
             let known = self.reports.entry(node.number).or_default();
             self.names
@@ -66,7 +66,7 @@ impl UnstableGroups {
     }
 
     /// Removes the groups that are unassigned, or stable according to `seen`.
-    pub(super) fn prune(&mut self, seen: &Facts<'_>) {
+    pub(super) fn prune(&mut self, seen: &Facts) {
         self.names.retain(|name| {
             let group = self.groups.get(name);
             group

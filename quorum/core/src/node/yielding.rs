@@ -22,12 +22,11 @@
 //! remembers the challenge instead, and judges it again whenever its side loses a node.
 
 use super::{Event, Node, Now, Output};
-use crate::Instant;
-use crate::arbitration::internal::{Rivals, with_rivals};
+use crate::arbitration::Rivals;
 use crate::arbitration::{self, KeyMarks, KeyParts};
 use crate::ids::{Epoch, NodeNumber};
-use crate::placement;
 use crate::views::Group;
+use crate::{Instant, placement};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -73,7 +72,7 @@ impl Node {
     /// Returns whether this node's network has worked continuously for a few seconds. The node
     /// encodes the result in its reservation keys.
     #[must_use]
-    pub fn has_stable_network(&self, now: Instant) -> bool {
+    pub(crate) fn has_stable_network(&self, now: Instant) -> bool {
         let is_steady = |reach: Connectivity| reach.works && now >= reach.since + LINK_STABLE_AFTER;
         self.reach.is_some_and(is_steady)
     }
@@ -92,7 +91,7 @@ impl Node {
             are_many: self.membership.is_star(),
             may_be_unseen: self.membership.may_have_unseen_rivals(),
         };
-        with_rivals(marks, rivals)
+        marks.with_rivals(rivals)
     }
 
     /// Handles an event from the arbiter of any quorum disk.
@@ -121,7 +120,7 @@ impl Node {
 
     /// Handles a challenger's key found by this owner. The key indicates whether the challenger has
     /// a working network.
-    pub fn on_challenger_key(&mut self, now: Now, by_one_that_is_reached: bool) {
+    pub(crate) fn on_challenger_key(&mut self, now: Now, by_one_that_is_reached: bool) {
         if by_one_that_is_reached
             && self.may_yield()
             && self.is_isolated()
@@ -249,7 +248,7 @@ impl Node {
         let nodes: Vec<_> = nodes.filter(|node| side.contains(&node.number)).collect();
         placement::side_can_run_groups(views, &nodes, |group: &Group| {
             let seen = self.planner_input_for(now.at, Some(&[group.name.clone()].into()));
-            let database = self.copy().database();
+            let database = self.replica().database();
             let may_run = |node| placement::may_run(database, &seen, group, node);
             nodes.iter().copied().any(may_run)
         })

@@ -37,7 +37,7 @@ impl<'a> Scope<'a> {
 }
 
 /// Returns whether groups that are at rest may have to leave the node `name`.
-pub(super) fn is_disturbed(views: &Views, seen: &Facts<'_>, name: &str) -> bool {
+pub(super) fn is_disturbed(views: &Views, seen: &Facts, name: &str) -> bool {
     let Some((node, observed)) = views.nodes.get(name).zip(seen.nodes.get(name)) else {
         return true;
     };
@@ -71,7 +71,7 @@ pub(super) fn is_disturbed(views: &Views, seen: &Facts<'_>, name: &str) -> bool 
 /// every assigned group that is not [stable](is_stable) for [`super::longest_wait_for_group`].
 pub(crate) fn agenda<'a>(
     views: &'a Views,
-    seen: &Facts<'_>,
+    seen: &Facts,
     troubled: impl Iterator<Item = &'a Group>,
 ) -> Vec<&'a Group> {
     let disturbed = views
@@ -89,7 +89,7 @@ pub(crate) fn agenda<'a>(
 }
 
 /// Returns whether the group has been online for `period`, and is not failing.
-pub(crate) fn is_stable(seen: &Facts<'_>, group: &Group, period: Duration) -> bool {
+pub(crate) fn is_stable(seen: &Facts, group: &Group, period: Duration) -> bool {
     let both = group.assignment.as_ref().zip(seen.groups.get(&group.name));
     both.is_some_and(|(present, report)| {
         report.online == Some(present.at)

@@ -22,7 +22,7 @@ pub(super) const FAILURE_PERIOD: Duration = Duration::from_hours(1);
 pub(super) struct Board<'a> {
     pub(super) database: &'a Database,
     pub(super) views: &'a Views,
-    pub(super) seen: &'a Facts<'a>,
+    pub(super) seen: &'a Facts,
     pub(super) clock: Clock,
     pub(super) guards: Guards,
     pub(super) scope: Scope<'a>,
@@ -45,7 +45,7 @@ pub(super) struct Board<'a> {
 impl<'a> Board<'a> {
     pub(super) fn new(
         database: &'a Database,
-        seen: &'a Facts<'a>,
+        seen: &'a Facts,
         next: Position,
         clock: Clock,
         guards: Guards,

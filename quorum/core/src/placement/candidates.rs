@@ -5,7 +5,6 @@ use super::{Clock, Facts, Gap, Guard, Guards};
 use crate::database::Database;
 use crate::fencing::FencingMethod;
 use crate::kinds::TypeFacts;
-use crate::level::Level;
 use crate::views::roll::Stage;
 use crate::views::{Group, Node, Resource, Subset, Views, allows_node};
 use std::fmt;
@@ -13,7 +12,6 @@ use std::time::Duration;
 
 /// Why a node cannot take a group.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-#[non_exhaustive]
 pub enum Obstacle {
     /// The node is not currently a member.
     Offline,
@@ -117,7 +115,7 @@ impl fmt::Display for Obstacle {
     }
 }
 
-impl Facts<'_> {
+impl Facts {
     /// Returns the nodes that are quarantined because they recently dropped out of the cluster
     /// several times. A quarantined node gets a group only if no other node can run it.
     #[must_use]
@@ -132,7 +130,7 @@ impl Facts<'_> {
 
 /// Returns whether `node` could run the group if it owned the quorum disk and its instances were
 /// online.
-pub(crate) fn may_run(database: &Database, seen: &Facts<'_>, group: &Group, node: &Node) -> bool {
+pub(crate) fn may_run(database: &Database, seen: &Facts, group: &Group, node: &Node) -> bool {
     let next = database.position();
     let board = Board::new(database, seen, next, Clock::default(), Guards::ALL_ON);
     let obstacle = board.obstacle(group, node);
@@ -427,9 +425,7 @@ impl<'a> Board<'a> {
     /// Returns whether the limit of moves keeps the group from leaving a lost node. A group that
     /// may be retried is not left down for hours beside healthy nodes.
     pub(super) fn is_bound_to_lost_node(&self, group: &Group) -> bool {
-        let is_exempt = group.moves_max > 0
-            && self.views.cluster.has_level(Level::FOUR)
-            && self.views.allows_retry(group);
+        let is_exempt = group.moves_max > 0 && self.views.allows_retry(group);
         self.reached_move_limit(group) && !is_exempt
     }
 

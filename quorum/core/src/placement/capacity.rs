@@ -5,7 +5,7 @@ use super::board::Board;
 use super::{Facts, Obstacle};
 use crate::views::{Group, Node, Size, Views, memory_text};
 
-impl Facts<'_> {
+impl Facts {
     /// Returns the node's capacity for groups, as set by an operator or else as reported by it.
     #[must_use]
     pub fn capacity(&self, node: &Node) -> Size {

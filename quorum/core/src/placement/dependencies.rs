@@ -8,7 +8,6 @@
 use super::board::{Board, OrderBuilder};
 use super::group::STABLE_AFTER;
 use super::{Guard, Obstacle, Order, Wait};
-use crate::level::Level;
 use crate::views::{Assignment, Group, Node};
 use std::time::Duration;
 
@@ -162,7 +161,7 @@ impl<'a> Board<'a> {
             report.is_some_and(|report| report.online_for >= span)
                 && !self.seen.is_failing(&one.name, &node.name)
         };
-        !self.views.cluster.has_level(Level::FOUR) || instances.all(is_steady)
+        instances.all(is_steady)
     }
 
     /// Returns whether an instance that the group needs on `node` may be about to fail. A group

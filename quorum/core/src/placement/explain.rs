@@ -9,7 +9,6 @@ use std::fmt;
 
 /// What a group waits for.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-#[non_exhaustive]
 pub enum Wait {
     /// The named group must start first.
     Group(String),
@@ -24,7 +23,6 @@ pub enum Wait {
     /// The group's guest runs on the named node, but was not started by the cluster.
     ForeignGuest(String),
     /// The group's node is lost, and could still write to the group's storage.
-    #[non_exhaustive]
     Fencing {
         /// The lost node.
         node: String,
@@ -42,7 +40,6 @@ pub enum Wait {
     /// The group's guest was migrated by hand from the named node, and no node reports it.
     MissingGuest(String),
     /// A resource of the group runs on another node, where the cluster has not started it.
-    #[non_exhaustive]
     Stray {
         /// The resource.
         resource: String,
@@ -50,7 +47,6 @@ pub enum Wait {
         node: String,
     },
     /// The group's node is silent, and may still return and continue the group.
-    #[non_exhaustive]
     Return {
         /// The silent node.
         node: String,
@@ -61,7 +57,6 @@ pub enum Wait {
 
 /// The state of a group.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-#[non_exhaustive]
 pub enum State {
     /// The group is running on the named node.
     Online(String),
@@ -105,7 +100,7 @@ pub struct Standing {
     pub obstacles: Vec<(String, Obstacle)>,
 }
 
-impl Facts<'_> {
+impl Facts {
     /// Returns every group with its state, and with the nodes that cannot run it.
     pub fn states_and_obstacles<'a: 'b, 'b>(
         &'b self,
@@ -118,12 +113,8 @@ impl Facts<'_> {
     }
 
     /// Returns the group's state and placement options.
-    pub(crate) fn standing(
-        &self,
-        database: &Database,
-        clock: Clock,
-        group: &str,
-    ) -> Option<Standing> {
+    #[must_use]
+    pub fn standing(&self, database: &Database, clock: Clock, group: &str) -> Option<Standing> {
         let board = Board::new(database, self, database.position(), clock, Guards::ALL_ON);
         let group = board.views.groups.get(group)?;
         let choices = board.ranked_candidates(group);

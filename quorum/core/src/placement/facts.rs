@@ -1,28 +1,24 @@
 //! The planner's typed input.
-//!
-//! A node builds [`Facts`] directly. The released functions take a [`Seen`](super::Seen), which
-//! cannot gain fields, and `compat` converts it. A new fact is a new field here.
 
 use super::{Gap, ObservedGroup};
-use crate::compat::pseudo_groups::notices_in;
-use crate::copies::internal::MoveLosses;
+use crate::copies::MoveLosses;
 use crate::guest::Notice;
 use crate::ids::{Incarnation, NodeNumber};
-use crate::node::internal::NodeReport;
+use crate::node::NodeReport;
 use crate::views::{Node, Size, Views};
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The cluster state as observed by the owner.
+/// The cluster state as observed by the owner. It is never logged, so each new owner collects it
+/// again.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Facts<'a> {
+pub struct Facts {
     /// The name of the node that owns the quorum disk. A node without an owner names itself.
     pub owner: String,
     /// The nodes by name. A node without an entry is unreachable and may still run its groups.
     pub nodes: BTreeMap<String, NodeFacts>,
-    /// The reports by group. A conversion borrows them, so its cost is independent of their number.
-    pub groups: Cow<'a, BTreeMap<String, ObservedGroup>>,
+    /// The reports by group. A group has no entry if nothing has been reported about it.
+    pub groups: BTreeMap<String, ObservedGroup>,
     /// The findings about guests, by group and kind, and then by node.
     pub notices: BTreeMap<(String, Notice), BTreeMap<String, String>>,
     /// Whether the whole cluster has just started.
@@ -33,7 +29,7 @@ pub struct Facts<'a> {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeFacts {
     /// The most recently seen incarnation of the node's service.
-    pub life: Option<Incarnation>,
+    pub incarnation: Option<Incarnation>,
     /// Whether the node is a member.
     pub member: bool,
     /// The time since the node last became reachable or unreachable.
@@ -42,8 +38,6 @@ pub struct NodeFacts {
     pub end_is_over: bool,
     /// The memory and processors that the node has available for groups.
     pub size: Size,
-    /// Whether the node's version is too old to support guests and sizes.
-    pub predates_guests: bool,
     /// What is wrong with the node.
     pub faults: Faults,
     /// The groups that are online on the node with a failed resource or a failing health check.
@@ -111,7 +105,7 @@ impl Faults {
     }
 }
 
-impl Facts<'_> {
+impl Facts {
     /// Returns whether `node` is a member.
     #[must_use]
     pub fn is_member(&self, node: &str) -> bool {
@@ -131,7 +125,8 @@ impl Facts<'_> {
     }
 
     /// Returns whether `node` is guaranteed not to be running anything any more.
-    pub(crate) fn is_certainly_stopped(&self, node: &str) -> bool {
+    #[must_use]
+    pub fn is_certainly_stopped(&self, node: &str) -> bool {
         let node = self.nodes.get(node);
         node.is_some_and(|node| !node.member && node.end_is_over)
     }
@@ -145,7 +140,8 @@ impl Facts<'_> {
     ) -> Vec<(&'a Node, &'a NodeReport)> {
         let current = views.nodes.values().filter_map(|node| {
             let report = reports.get(&node.number)?;
-            (self.nodes.get(&node.name)?.life == Some(report.life)).then_some((node, report))
+            (self.nodes.get(&node.name)?.incarnation == Some(report.incarnation))
+                .then_some((node, report))
         });
         current.collect()
     }
@@ -154,8 +150,7 @@ impl Facts<'_> {
     /// are excluded.
     #[must_use]
     pub fn notices(&self, notice: Notice, group: &str) -> Vec<(&str, &str)> {
-        let reported = self.notices.get(&(group.to_owned(), notice));
-        let all = reported.or_else(|| notices_in(&self.groups, notice, group));
+        let all = self.notices.get(&(group.to_owned(), notice));
         all.into_iter()
             .flatten()
             .filter(|(node, _)| !self.is_certainly_stopped(node))
@@ -170,6 +165,6 @@ impl Facts<'_> {
 
     /// Returns a group's report, which is added if it is missing.
     pub(crate) fn report_mut(&mut self, group: String) -> &mut ObservedGroup {
-        self.groups.to_mut().entry(group).or_default()
+        self.groups.entry(group).or_default()
     }
 }

@@ -3,10 +3,8 @@
 use super::board::{Board, OrderBuilder};
 use super::{Clock, Facts, Gap, Guards, NodeFacts, Obstacle, Wait};
 use crate::database::Database;
-use crate::fencing::internal::host_mounts;
-use crate::fencing::{FencingWait, capabilities};
-use crate::power::internal::TestResult;
-use crate::power::{Device, Method};
+use crate::fencing::{FencingWait, capabilities, host_mounts};
+use crate::power::{Device, Method, TestResult};
 use crate::views::{Group, Node, Views};
 use std::time::Duration;
 
@@ -21,7 +19,7 @@ impl NodeFacts {
 }
 
 /// Makes a forecast skip every wait for the lost node `name` that would end without an operator.
-pub(super) fn assume_fenced(views: &Views, seen: &mut Facts<'_>, name: &str) {
+pub(super) fn assume_fenced(views: &Views, seen: &mut Facts, name: &str) {
     let goes_off = seen.power_off_obstacle(views, name).is_none();
     let node = seen.nodes.entry(name.to_owned()).or_default();
     node.faults.expired_for = Some(Duration::MAX);
@@ -29,7 +27,7 @@ pub(super) fn assume_fenced(views: &Views, seen: &mut Facts<'_>, name: &str) {
 }
 
 /// Returns what a group on a lost node still waits for, in addition to the node's lease.
-pub(crate) fn pending_fencing(views: &Views, seen: &Facts<'_>, group: &Group) -> Option<Wait> {
+pub(crate) fn pending_fencing(views: &Views, seen: &Facts, group: &Group) -> Option<Wait> {
     let (wait, present) = group.fencing_wait.zip(group.assignment.as_ref())?;
     let (node, observed) = (
         views.nodes.get(&present.node),
@@ -50,7 +48,7 @@ pub(crate) fn pending_fencing(views: &Views, seen: &Facts<'_>, group: &Group) ->
     })
 }
 
-impl Facts<'_> {
+impl Facts {
     /// Returns why the other members may be unable to switch `name` off if it is lost. Any of them
     /// can be the owner by then, so each one needs a method whose check has not failed there.
     #[must_use]
@@ -121,7 +119,7 @@ impl Board<'_> {
     /// owner observes that a lease has expired, so the other nodes explain a wait this way.
     pub(super) fn logged_fencing_wait(&self, group: &Group) -> Option<Wait> {
         let node = self.views.nodes.get(group.node()?)?;
-        let is_lost = node.life.is_none() || node.evicted;
+        let is_lost = node.incarnation.is_none() || node.evicted;
         let waits = is_lost && !group.held && group.assigned_fencing_method().stops_hung_host();
         pending_fencing(self.views, self.seen, group).filter(|_| waits)
     }

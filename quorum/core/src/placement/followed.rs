@@ -3,7 +3,6 @@
 use super::Obstacle;
 use super::board::{Board, OrderBuilder};
 use crate::followed::{holder, unstored};
-use crate::level::Level;
 use crate::views::{Group, Node};
 
 impl<'a> Board<'a> {
@@ -62,8 +61,7 @@ impl<'a> Board<'a> {
     /// stay behind.
     pub(super) fn mark_failover(&self, draft: &mut OrderBuilder<'_>, group: &Group) {
         let has_files = group.resources.values().any(|one| !one.follows.is_empty());
-        if has_files && self.views.cluster.has_level(Level::FOUR) || self.move_loss(group).is_some()
-        {
+        if has_files || self.move_loss(group).is_some() {
             draft.set("fails_over", true);
         }
     }

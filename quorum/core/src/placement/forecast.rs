@@ -15,7 +15,6 @@ use std::time::Duration;
 
 /// A hypothetical event.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum WhatIf {
     /// The named node fails, or every node with this label does, and all their leases expire.
     NodeFails(String),
@@ -82,7 +81,7 @@ const ROUNDS_PER_LINK: usize = 4;
 pub(super) fn outcome(
     votes: &Votes,
     database: &Database,
-    seen: &Facts<'_>,
+    seen: &Facts,
     clock: Clock,
     what: &WhatIf,
     scope: Scope<'_>,
@@ -137,7 +136,7 @@ pub(super) fn outcome(
         if round.is_empty() {
             let is_change = matches!(what, WhatIf::Change(_));
             let successor =
-                is_change.then(|| seen.next_disk_owner_with(Guards::ALL_ON, &database, next));
+                is_change.then(|| seen.next_disk_owner(Guards::ALL_ON, &database, next));
             let Some(successor) = successor.flatten() else {
                 break;
             };
@@ -217,7 +216,7 @@ fn extra_rounds(group: &Group) -> usize {
 fn follow_renames(
     before: &Views,
     after: &Views,
-    seen: &mut Facts<'_>,
+    seen: &mut Facts,
     running: &mut BTreeMap<String, String>,
 ) {
     for old in before.nodes.values() {
@@ -236,18 +235,13 @@ fn follow_renames(
     }
 }
 
-fn why_not_running(
-    database: &Database,
-    seen: &Facts<'_>,
-    clock: Clock,
-    group: &str,
-) -> Option<String> {
+fn why_not_running(database: &Database, seen: &Facts, clock: Clock, group: &str) -> Option<String> {
     let state = seen.state_of(database, clock, group)?;
     wait_for_operator(database.views(), seen, &state).or_else(|| Some(state.to_string()))
 }
 
 /// Explains a wait for a power-off that the cluster may be unable to end by itself.
-fn wait_for_operator(views: &Views, seen: &Facts<'_>, state: &State) -> Option<String> {
+fn wait_for_operator(views: &Views, seen: &Facts, state: &State) -> Option<String> {
     let State::Waiting(Wait::Fencing {
         node,
         method: FencingMethod::Power,
@@ -262,11 +256,7 @@ fn wait_for_operator(views: &Views, seen: &Facts<'_>, state: &State) -> Option<S
 
 /// Returns the groups that will start elsewhere once the wait for their lost node is over, each
 /// with that node.
-fn pending_failovers(
-    database: &Database,
-    seen: &Facts<'_>,
-    clock: Clock,
-) -> BTreeMap<String, String> {
+fn pending_failovers(database: &Database, seen: &Facts, clock: Clock) -> BTreeMap<String, String> {
     let board = Board::new(database, seen, database.position(), clock, Guards::ALL_ON);
     let lost = board
         .views
@@ -286,7 +276,7 @@ fn pending_failovers(
 /// Returns the groups that run or are about to fail over, each with its node.
 pub(super) fn groups_at_stake(
     database: &Database,
-    seen: &Facts<'_>,
+    seen: &Facts,
     clock: Clock,
 ) -> BTreeMap<String, String> {
     let mut groups = running_groups(database, seen, Scope::All);
@@ -317,7 +307,6 @@ fn forecast_disk_failure(
 
 /// What would happen to a running group if its node failed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Failover {
     /// The node that would take the group.
     pub to: Option<String>,
@@ -325,7 +314,7 @@ pub struct Failover {
     pub displaces: Vec<String>,
 }
 
-impl Facts<'_> {
+impl Facts {
     /// Returns where each running group would go if its node failed, and what it would displace.
     #[must_use]
     pub fn failovers(&self, database: &Database, clock: Clock) -> BTreeMap<String, Failover> {
@@ -362,18 +351,14 @@ impl Facts<'_> {
 }
 
 /// Returns the running groups, each with its node.
-fn running_groups(
-    database: &Database,
-    seen: &Facts<'_>,
-    scope: Scope<'_>,
-) -> BTreeMap<String, String> {
+fn running_groups(database: &Database, seen: &Facts, scope: Scope<'_>) -> BTreeMap<String, String> {
     let running = scope.groups(database.views());
     let running =
         running.filter_map(|group| Some((group.name.clone(), runs_on(group, seen)?.into())));
     running.collect()
 }
 
-fn runs_on<'a>(group: &'a Group, seen: &Facts<'_>) -> Option<&'a str> {
+fn runs_on<'a>(group: &'a Group, seen: &Facts) -> Option<&'a str> {
     let present = group.assignment.as_ref()?;
     let runs = seen.is_member(&present.node) && !present.released && group.failed.is_none();
     runs.then_some(present.node.as_str())
@@ -396,7 +381,7 @@ fn simulated_verdicts(open: &Migration, arrives: bool) -> Vec<ObservedStep> {
 }
 
 /// Simulates every member carrying out its assignments and reporting the result.
-fn simulate_members<'a>(groups: impl Iterator<Item = &'a Group>, seen: &mut Facts<'_>) {
+fn simulate_members<'a>(groups: impl Iterator<Item = &'a Group>, seen: &mut Facts) {
     for group in groups {
         let Some(present) = &group.assignment else {
             continue;

@@ -17,7 +17,6 @@ const NAMED_GROUPS_MAX: usize = 64;
 
 /// Something that a member cannot reach or use.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
-#[non_exhaustive]
 pub enum Gap {
     /// A quorum disk, by its world-wide name.
     #[n(0)]
@@ -74,7 +73,7 @@ pub(super) fn is_slow_for(nodes: &BTreeMap<String, NodeFacts>, name: &str, wwid:
 
 /// Returns whether this member could take the quorum disks and replicate changes to all other
 /// members.
-pub(crate) fn can_own(views: &Views, seen: &Facts<'_>, name: &str) -> bool {
+pub(crate) fn can_own(views: &Views, seen: &Facts, name: &str) -> bool {
     let Some(node) = seen.nodes.get(name).filter(|node| node.member) else {
         return false;
     };

@@ -7,11 +7,10 @@
 //!       └────────────────────────────────────────────────────────────┘
 //! ```
 
-use super::board::{Board, MOVES_PERIOD, OrderBuilder};
+use super::board::{Board, OrderBuilder};
 use super::followed::{abandon_files, with_files_note};
 use super::move_losses::LEFT_ON_LAST_KEYS;
 use super::{Guard, ObservedFailure, Obstacle, Order, Wait};
-use crate::level::Level;
 use crate::views::{Assignment, Group, Node};
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -154,11 +153,6 @@ impl<'a> Board<'a> {
         }
         let back = self.node_before_move(group);
         let to = back.or_else(|| self.best_candidate(group))?;
-        // From level 4 on, the loss of a node is not held against its groups.
-        if !self.views.cluster.has_level(Level::FOUR) {
-            let moves = self.append_current_timestamp(&group.moves, MOVES_PERIOD);
-            draft.set("moves", moves);
-        }
         let reason = format!("{lost} was lost: {} goes to {}", group.name, to.name);
         let cause = if back.is_some() {
             AssignmentCause::Back

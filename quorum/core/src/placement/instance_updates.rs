@@ -13,11 +13,10 @@
 use super::Order;
 use super::board::{Board, OrderBuilder};
 use super::group::STABLE_AFTER;
-use crate::level::Level;
 use crate::views::{Assignment, Group, Instances, Node, copied_values, split_instance_name};
 use std::time::Duration;
 
-/// The default of `settle_s` from level 4 on.
+/// The default of `settle_s`.
 const SETTLE_S_DEFAULT: u32 = 60;
 
 impl Board<'_> {
@@ -137,11 +136,7 @@ impl Board<'_> {
     /// Returns whether the instance is the last that serves without the change, and no other has
     /// run with it for long enough.
     fn is_kept_back(&self, group: &Group) -> bool {
-        let has_default = self.views.cluster.has_level(Level::FOUR);
-        let seconds = group.update.settle_s;
-        let Some(seconds) = seconds.or(has_default.then_some(SETTLE_S_DEFAULT)) else {
-            return false;
-        };
+        let seconds = group.update.settle_s.unwrap_or(SETTLE_S_DEFAULT);
         let period = Duration::from_secs(seconds.into());
         let serving = Vec::from_iter(
             self.other_instances(group)

@@ -3,7 +3,6 @@
 use super::Order;
 use super::board::{Board, OrderBuilder, TIMESTAMPS_MAX};
 use super::group::AssignmentCause;
-use crate::level::Level;
 use crate::migration::{Migration, ObservedStep, Stage, Step, Verdict};
 use crate::views::{Assignment, Failure, Group, Node, one_line};
 use std::time::Duration;
@@ -256,9 +255,7 @@ impl<'a> Board<'a> {
         let mut draft = OrderBuilder::for_group(self, group, "migration");
         self.write_assignment(&mut draft, group, to, cause);
         draft.set("back", from);
-        if self.views.cluster.has_level(Level::THREE) {
-            draft.set("started", group.started.unwrap_or(present.at).to_string());
-        }
+        draft.set("started", group.started.unwrap_or(present.at).to_string());
         draft.set("migration_of", self.next.to_string());
         draft.set("migration_stage", Stage::Switched.word());
         draft.set("continues", migration.since.to_string());

@@ -57,39 +57,28 @@ mod votes;
 mod waits;
 mod what_if;
 
-pub use crate::compat::planner::{
-    capacity, failover_forecast, forecast, is_leaving_node, next_disk_owner, next_disk_owner_with,
-    plan, plan_with, quarantined_nodes, standing, state_of,
-};
-#[doc(hidden)]
-pub use crate::compat::planner::{
-    failovers, forecast_roll, groups_awaiting_power_off, power_off_obstacle, roll_progress,
-    states_and_obstacles,
-};
-pub use crate::compat::seen::{ObservedNode, Seen};
 pub(crate) use agenda::{agenda, is_stable, reports_needed};
 pub use candidates::Obstacle;
 pub(crate) use candidates::{may_run, side_can_run_groups};
-pub(crate) use capacity::capacity_given;
 pub use capacity::used_capacity;
 pub use explain::{Standing, State, Wait};
-pub(crate) use facts::{Facts, Faults, NodeFacts};
+pub use facts::{Facts, Faults, NodeFacts};
 pub(crate) use fencing::pending_fencing;
-#[doc(hidden)]
 pub use forecast::Failover;
 pub use forecast::{Forecast, GroupForecast, WhatIf};
 pub use gaps::Gap;
 pub(crate) use gaps::can_own;
-#[doc(hidden)]
+pub use gaps::unchecked_gaps;
 pub use guards::{Guard, Guards};
 pub(crate) use move_losses::is_sent_away;
 pub use observed::{Clock, ObservedFailure, ObservedGroup, needed_for};
 pub(crate) use prospects::{Prospects, prospects};
 pub(crate) use reservations::reserve_for_moves;
-#[doc(hidden)]
+pub use retries::Retry;
 pub use roll::{RollForecast, RollMove, TurnProgress};
 pub(crate) use roll::{faults_to_accept, longest_wait_for_group, roll_agenda};
 pub(crate) use tolerance::{HICCUPS_MAX, tolerance_left};
+pub use tolerance_advice::{Advice, defeated_tolerances, suggested_tolerance, tolerance};
 pub use votes::{NoQuorum, Votes};
 pub(crate) use waits::blocked_by_start_order;
 
@@ -97,13 +86,6 @@ use crate::database::{Database, Effect, Key};
 use crate::ids::Position;
 use agenda::Scope;
 use board::Board;
-
-crate::compat::aliases!(placement);
-
-/// Items for this project's own crates. They may change in any release.
-pub mod internal {
-    pub use super::facts::{Facts, Faults, NodeFacts};
-}
 
 /// A change that the cluster makes automatically, written as one log entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -169,7 +151,7 @@ fn plan_on(board: Board<'_>) -> Vec<Order> {
 /// Like `plan`, but examines only the groups of an [`agenda()`].
 pub(crate) fn plan_agenda(
     database: &Database,
-    seen: &Facts<'_>,
+    seen: &Facts,
     next: Position,
     clock: Clock,
     groups: &[&crate::views::Group],
@@ -178,9 +160,13 @@ pub(crate) fn plan_agenda(
     plan_on(board.with_scope(Scope::Agenda(groups)))
 }
 
-impl Facts<'_> {
+impl Facts {
     /// Returns the decisions that are due now. They must be written consecutively from `next` on.
-    pub(crate) fn plan_with(
+    ///
+    /// `database` must include every entry written so far, and these facts must be current.
+    /// Outdated ones could show a node as stopped although it has since received a new lease.
+    #[must_use]
+    pub fn plan(
         &self,
         guards: Guards,
         database: &Database,
@@ -191,7 +177,8 @@ impl Facts<'_> {
     }
 
     /// Returns the node to which the quorum disk should be handed now.
-    pub(crate) fn next_disk_owner_with(
+    #[must_use]
+    pub fn next_disk_owner(
         &self,
         guards: Guards,
         database: &Database,

@@ -13,7 +13,7 @@ use crate::views::{Group, Node, one_line};
 pub(super) const LEFT_ON_LAST_KEYS: &[&str] = &["last_unlogged", "last_slots"];
 
 /// Returns whether its configuration keeps the group from running on its present or last node.
-pub(crate) fn is_sent_away(database: &Database, seen: &Facts<'_>, group: &Group) -> bool {
+pub(crate) fn is_sent_away(database: &Database, seen: &Facts, group: &Group) -> bool {
     let next = database.position();
     let board = Board::new(database, seen, next, Clock::default(), Guards::ALL_ON);
     let node = group.latest_node();

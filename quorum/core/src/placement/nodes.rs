@@ -3,7 +3,6 @@
 use super::Order;
 use super::board::{Board, OrderBuilder};
 use super::candidates::QUARANTINE_DURATION;
-use crate::level::Level;
 use crate::views::Node;
 use std::time::Duration;
 
@@ -30,12 +29,10 @@ impl Board<'_> {
             draft.clear_all();
             return draft.build_order(format!("{name} was evicted and its last lease has expired"));
         }
-        match (seen.life, node.life) {
+        match (seen.incarnation, node.incarnation) {
             (Some(observed), known) if known != Some(observed) => {
                 draft.set("life", format!("{:016x}", observed.0));
-                if self.views.cluster.has_level(Level::FIVE) {
-                    draft.set("joined", self.database.position().to_string());
-                }
+                draft.set("joined", self.database.position().to_string());
                 draft.clear(&["leaving"]);
                 if known.is_some() {
                     return draft.build_order(format!("the service on {name} has restarted"));

@@ -52,7 +52,7 @@ impl Clock {
     /// The two fields determine the UTC offset only modulo one day. The offset is assumed to lie
     /// between -10:00 and +13:59, so the day is off by one in the zones UTC-11 and UTC+14.
     #[must_use]
-    pub fn weekday(self) -> u8 {
+    pub(crate) fn weekday(self) -> u8 {
         const MINUTES_PER_DAY: u64 = 24 * 60;
         const WEST_OFFSET_MINUTES_MAX: u64 = 10 * 60;
         // 1 January 1970 was a Thursday. A week is added to avoid underflow.

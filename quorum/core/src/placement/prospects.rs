@@ -25,7 +25,7 @@ pub(crate) struct Prospects {
 /// Returns the prospects of assigned groups, in their order.
 pub(crate) fn prospects(
     database: &Database,
-    seen: &Facts<'_>,
+    seen: &Facts,
     clock: Clock,
     groups: &[&Group],
 ) -> Vec<Prospects> {
@@ -56,7 +56,7 @@ impl Board<'_> {
     /// Returns whether the group's node is a member that this node cannot reach.
     fn is_only_unreachable(&self, group: &Group) -> bool {
         let node = group.node().and_then(|name| self.views.nodes.get(name));
-        let node = node.filter(|node| node.life.is_some());
+        let node = node.filter(|node| node.incarnation.is_some());
         let observed = node.and_then(|node| self.seen.nodes.get(&node.name));
         observed.is_some_and(|one| !one.member && one.up_for > UNLOGGED_SILENCE_MAX)
     }

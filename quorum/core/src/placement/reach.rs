@@ -40,12 +40,7 @@ impl Group {
 }
 
 /// Simulates the loss of a network's references on one node, or on all.
-pub(super) fn simulate_loss(
-    views: &Views,
-    seen: &mut Facts<'_>,
-    network: &str,
-    only: Option<&str>,
-) {
+pub(super) fn simulate_loss(views: &Views, seen: &mut Facts, network: &str, only: Option<&str>) {
     // `can_take_over` ignores those of these nodes that get no replies themselves.
     let confirmers: Vec<&str> = views.nodes.keys().map(String::as_str).collect();
     for (name, node) in &mut seen.nodes {

@@ -32,7 +32,7 @@ impl Reservations<'_> {
 /// others. `to` restricts the choice. Groups without such a node are omitted.
 pub(crate) fn reserve_for_moves<'a>(
     database: &'a Database,
-    seen: &'a Facts<'a>,
+    seen: &'a Facts,
     groups: Vec<&'a Group>,
     to: Option<&str>,
 ) -> Vec<(&'a Group, &'a Node)> {
@@ -235,7 +235,9 @@ impl<'a> Board<'a> {
     /// Returns whether `node` is unreachable, but is not known to be lost.
     pub(super) fn is_fate_unknown(&self, node: &Node) -> bool {
         let name = &node.name;
-        node.life.is_some() && !self.seen.is_member(name) && !self.seen.is_certainly_stopped(name)
+        node.incarnation.is_some()
+            && !self.seen.is_member(name)
+            && !self.seen.is_certainly_stopped(name)
     }
 
     /// Returns whether a requested move must wait for room, or for an instance, on the node `to`.

@@ -13,7 +13,6 @@ use super::board::{Board, OrderBuilder};
 use super::{Clock, Facts, Gap, Guards, Order, Wait};
 use crate::database::Database;
 use crate::kinds::TypeFacts;
-use crate::level::Level;
 use crate::views::{Assignment, Group, Node, OnFailure, Resource, Subset};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -70,7 +69,7 @@ impl fmt::Display for Retry {
     }
 }
 
-impl Facts<'_> {
+impl Facts {
     /// Returns what becomes of each failed group, except those whose failure is of a kind that the
     /// cluster does not retry.
     #[must_use]
@@ -90,7 +89,7 @@ impl Facts<'_> {
 impl<'a> Board<'a> {
     /// Marks a failure that is being recorded as one that may be retried.
     pub(super) fn allow_retries(&self, draft: &mut OrderBuilder<'_>, group: &Group) {
-        if group.retries.is_none() && self.views.cluster.has_level(Level::FOUR) {
+        if group.retries.is_none() {
             draft.set("retries", 0_i64);
         }
     }

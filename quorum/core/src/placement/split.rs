@@ -6,7 +6,6 @@
 use super::Facts;
 use super::candidates::{may_run, side_can_run_groups};
 use crate::database::Database;
-use crate::level::Level;
 use crate::views::{Group, Network, Node, Purpose};
 use std::net::{IpAddr, SocketAddr};
 
@@ -14,7 +13,7 @@ use std::net::{IpAddr, SocketAddr};
 /// nodes.
 pub(super) struct Split<'a> {
     pub(super) database: &'a Database,
-    pub(super) seen: &'a Facts<'a>,
+    pub(super) seen: &'a Facts,
     pub(super) network: &'a Network,
     pub(super) only: Option<&'a str>,
 }
@@ -101,7 +100,7 @@ impl<'a> Split<'a> {
             return false;
         }
         let cluster = &self.database.views().cluster;
-        let has_marks = cluster.has_level(Level::TWO) && cluster.mode.as_deref() != Some("scsi2");
+        let has_marks = cluster.mode.as_deref() != Some("scsi2");
         let is_outvoted = self.has_majority(far) && !self.has_majority(near);
         !self.has_link(owner)
             || has_marks

@@ -44,7 +44,7 @@ fn budget_left(node: &Node, tolerance: Duration, clock: Clock) -> Duration {
 /// Returns how much of `tolerance` is left for a silent node, or `None` if nothing is.
 fn time_left(
     views: &Views,
-    seen: &Facts<'_>,
+    seen: &Facts,
     clock: Clock,
     node: &Node,
     tolerance: Duration,
@@ -65,7 +65,7 @@ fn time_left(
 /// Returns how much longer the group waits for its silent node.
 pub(crate) fn tolerance_left(
     views: &Views,
-    seen: &Facts<'_>,
+    seen: &Facts,
     clock: Clock,
     group: &Group,
 ) -> Option<Duration> {

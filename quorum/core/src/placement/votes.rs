@@ -35,7 +35,6 @@ struct Host {
 
 /// Too few quorum disks are left for an owner.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct NoQuorum {
     /// The number of voting disks.
     pub voters: usize,
@@ -135,7 +134,7 @@ impl Votes {
 
     /// Like [`Self::quorum_loss_without`], for machines that fail together.
     #[must_use]
-    pub fn quorum_loss_without_all(&self, machines: &[&str]) -> Option<NoQuorum> {
+    pub(crate) fn quorum_loss_without_all(&self, machines: &[&str]) -> Option<NoQuorum> {
         let survives = |wwid: &str| {
             self.hosts
                 .get(wwid)
@@ -211,7 +210,7 @@ impl Votes {
     }
 }
 
-impl Facts<'_> {
+impl Facts {
     /// Records the members in `votes`, and which disks each of them does not reach.
     pub fn record_members(&self, votes: &mut Votes) {
         votes.members.clone_from(&self.nodes);
@@ -260,7 +259,7 @@ impl Facts<'_> {
 mod tests {
     use super::{DiskSet, Votes};
     use crate::placement::Gap;
-    use crate::placement::{ObservedNode, Seen};
+    use crate::placement::{Facts, NodeFacts};
     use crate::views::DiskPlace;
 
     /// Builds three members and three shared disks. `gaps` lists the disks that each node cannot
@@ -268,19 +267,22 @@ mod tests {
     fn votes(gaps: &[(&str, &[&str])]) -> Votes {
         let place = |name: &str| DiskPlace::new(name.into(), name.into(), None);
         let mut votes = Votes::new(DiskSet::of(["x", "y", "z"].map(place).into()));
-        let mut seen = Seen::default();
+        let mut seen = Facts::default();
         for name in ["a", "b", "c"] {
             let disks = gaps.iter().filter(|(node, _)| *node == name);
             let disks = disks.flat_map(|(_, disks)| *disks);
-            let faults = disks.map(|disk| Gap::Disk((*disk).into()).entry(String::new()).0);
-            let node = ObservedNode {
+            let faults = disks.map(|disk| (Gap::Disk((*disk).into()), "no answer".into()));
+            let node = NodeFacts {
                 member: true,
-                faults: faults.map(|key| (key, "no answer".into())).collect(),
-                ..ObservedNode::default()
+                faults: crate::placement::Faults {
+                    gaps: faults.collect(),
+                    ..Default::default()
+                },
+                ..NodeFacts::default()
             };
             seen.nodes.insert(name.into(), node);
         }
-        votes.record_members(&seen);
+        seen.record_members(&mut votes);
         votes
     }
 

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 /// Returns the subset of `groups` that must wait for another group.
 pub(crate) fn blocked_by_start_order(
     database: &Database,
-    seen: &Facts<'_>,
+    seen: &Facts,
     clock: Clock,
     mut groups: BTreeSet<String>,
 ) -> BTreeSet<String> {
@@ -104,7 +104,8 @@ impl Board<'_> {
             // A node that has left was shut down cleanly, like most nodes before a cold start. Its
             // return is logged first.
             let seen = self.seen.nodes.get(name);
-            let returns = node.leaving && seen.is_some_and(|seen| seen.life != node.life);
+            let returns =
+                node.leaving && seen.is_some_and(|seen| seen.incarnation != node.incarnation);
             if self.seen.is_member(name) && !returns {
                 return None;
             }

@@ -10,7 +10,7 @@ use crate::views::{Group, Network, Views};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-impl Facts<'_> {
+impl Facts {
     /// Returns how much longer failovers would take because the next owner is marked absent.
     #[must_use]
     pub fn takeover_delay(&self, views: &Views, what: &WhatIf) -> Option<Duration> {
@@ -35,7 +35,7 @@ impl Facts<'_> {
 /// Marks the nodes as unreachable, with all their leases expired.
 pub(super) fn simulate_node_failure(
     views: &Views,
-    seen: &mut Facts<'_>,
+    seen: &mut Facts,
     next: &mut Position,
     names: &[impl AsRef<str>],
 ) {
@@ -48,7 +48,7 @@ pub(super) fn simulate_node_failure(
     }
 }
 
-fn mark_lost(views: &Views, seen: &mut Facts<'_>, next: &mut Position, name: &str) {
+fn mark_lost(views: &Views, seen: &mut Facts, next: &mut Position, name: &str) {
     let lost = NodeFacts {
         end_is_over: true,
         ..NodeFacts::default()
@@ -75,7 +75,7 @@ fn mark_lost(views: &Views, seen: &mut Facts<'_>, next: &mut Position, name: &st
 /// If a node is missing and no side has a quorum.
 pub(super) fn simulate_network_failure(
     (database, votes): (&Database, &Votes),
-    seen: &mut Facts<'_>,
+    seen: &mut Facts,
     next: &mut Position,
     network: &str,
     only: Option<&str>,
@@ -120,7 +120,7 @@ pub(super) fn simulate_network_failure(
 /// Marks the groups that need this network as failed on the nodes that lose it.
 fn mark_failed(
     views: &Views,
-    seen: &mut Facts<'_>,
+    seen: &mut Facts,
     network: &Network,
     only: Option<&str>,
     needs_network: impl Fn(&Group) -> bool,
@@ -155,10 +155,7 @@ fn has_address_in(group: &Group, network: &Network) -> bool {
 
 /// Returns the groups that would stop running if the quorum disk did not respond, each with the
 /// reason. Other groups continue as long as all nodes reach each other.
-pub(super) fn groups_stopped_by_disk_loss(
-    views: &Views,
-    seen: &Facts<'_>,
-) -> BTreeMap<String, String> {
+pub(super) fn groups_stopped_by_disk_loss(views: &Views, seen: &Facts) -> BTreeMap<String, String> {
     let missing = views
         .nodes
         .values()

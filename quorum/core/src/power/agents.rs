@@ -36,7 +36,6 @@ pub enum AgentResult {
 
 /// One run of an agent.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct AgentRun {
     /// The number under which the driver reports the result.
     pub run: u64,

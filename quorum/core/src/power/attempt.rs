@@ -189,7 +189,7 @@ impl Attempt {
     fn missing_record(&mut self, facts: &Facts<'_>, next: Stage) -> Option<Record> {
         let power = &facts.node.power;
         let logged = power.sent_through(self.method);
-        if self.announced.is_none() && next == Stage::SwitchOff && facts.logs_each_off {
+        if self.announced.is_none() && next == Stage::SwitchOff {
             let bystanders = match (logged, self.was_off(facts)) {
                 (None, false) => facts.bystanders(),
                 (None, true) => BTreeSet::new(),

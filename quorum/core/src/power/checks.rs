@@ -21,7 +21,6 @@ const RETRY_MAX: Duration = Duration::from_mins(10);
 
 /// The outcome of this node's latest check of a device.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct DeviceCheck {
     /// The node that the device powers.
     pub node: String,

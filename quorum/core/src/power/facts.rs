@@ -17,8 +17,6 @@ pub(crate) struct Facts<'a> {
     pub(crate) silence_within: Duration,
     /// How long after it has stopped running a node is certain to count as unreachable.
     pub(crate) noticed_within: Duration,
-    /// Whether the cluster's level allows a record of each `off`.
-    pub(crate) logs_each_off: bool,
     pub(crate) attendance: &'a Attendance,
     /// The node in question. Its fencing state is durable.
     pub(crate) node: &'a Node,

@@ -13,8 +13,8 @@
 //!   same request, or an operator's word.
 //! * From level 7 on, a new method is used only after a test, or with the operator's consent.
 //! * A request outlasts its last `off` by a minute, so that a delayed command hits an idle node.
-//! * From level 4 on, each `off` is logged first, and followed until the node is confirmed as off
-//!   or `on` has undone it. An `off` that may have hit another machine proves nothing.
+//! * Each `off` is logged first, and followed until the node is confirmed as off or `on`
+//!   has undone it. An `off` that may have hit another machine proves nothing.
 //!
 //! | topic | module |
 //! |---|---|
@@ -31,11 +31,12 @@ mod checks;
 mod facts;
 mod fencer;
 mod guards;
-pub mod internal;
 mod record;
 
 pub(crate) use crate::views::power::SentOff;
-pub use crate::views::power::{Confirmation, Demand, Device, Doubt, FencingRequest, Method, Power};
+pub use crate::views::power::{
+    Confirmation, Demand, Device, Doubt, FencingRequest, Method, Power, TestResult,
+};
 pub(crate) use agents::Agents;
 pub use agents::{Action, AgentResult, AgentRun, PowerEvent, PowerOutput};
 pub use attempt::HEARTBEAT_WAIT;
@@ -48,3 +49,12 @@ pub(crate) use record::Record;
 
 /// The author of the log entries that power fencing writes.
 pub const AUTHOR: &str = "fencing";
+
+impl DeviceCheck {
+    /// Returns the identifier of what a check's fault is about. A feed that is off concerns its
+    /// method, because the device itself works.
+    #[must_use]
+    pub fn fault_subject(&self) -> String {
+        self.partly_off.clone().unwrap_or_else(|| self.device.id())
+    }
+}

@@ -1,9 +1,7 @@
 //! The log entries of power fencing.
 
-use super::internal::TestResult;
-use super::{Demand, Device, SentOff};
+use super::{Demand, Device, SentOff, TestResult};
 use crate::ids::{NodeNumber, Position};
-use crate::level::Level;
 use crate::views::{Edit, Node, Views, key, one_line};
 use std::collections::BTreeSet;
 
@@ -79,7 +77,7 @@ impl Record {
             Self::Confirm {
                 method,
                 switched_ms,
-            } => confirm(edit, views, node, *method, *switched_ms),
+            } => confirm(edit, node, *method, *switched_ms),
             Self::SentOn(error) => {
                 edit.delete(field("off_then_on"));
                 match error {
@@ -108,7 +106,7 @@ impl Record {
                 format!("{label} has not confirmed its \"off\" for {name}")
             }
             Self::FailTest(method, why) => {
-                set_result(edit, views, node, *method, TestResult::Failed);
+                set_result(edit, node, *method, TestResult::Failed);
                 fail(edit, name, why)
             }
             Self::Fail(why) => fail(edit, name, why),
@@ -197,11 +195,7 @@ fn resolve(edit: &mut Edit<'_>, node: &Node, index: usize, sends_on: bool) {
     }
 }
 
-fn set_result(edit: &mut Edit<'_>, views: &Views, node: &Node, index: usize, result: TestResult) {
-    // An older owner would not keep the results up to date.
-    if !views.cluster.has_level(Level::FOUR) {
-        return;
-    }
+fn set_result(edit: &mut Edit<'_>, node: &Node, index: usize, result: TestResult) {
     let id = node.power.methods[index].id();
     for (listed, field, old) in [
         (TestResult::Passed, "power_passed", &node.power.passed),
@@ -233,7 +227,7 @@ fn misfire(
 ) -> String {
     let (name, method) = (&node.name, &node.power.methods[index]);
     Record::distrust(edit, node, &method.devices);
-    set_result(edit, views, node, index, TestResult::Failed);
+    set_result(edit, node, index, TestResult::Failed);
     resolve(edit, node, index, true);
     // If this method had passed, the wiring has changed, and the victims' tests are outdated too.
     let is_rewired = node.power.test_result(method) == TestResult::Passed;
@@ -266,13 +260,7 @@ fn misfire(
     reason
 }
 
-fn confirm(
-    edit: &mut Edit<'_>,
-    views: &Views,
-    node: &Node,
-    index: usize,
-    switched_ms: Option<u64>,
-) -> String {
+fn confirm(edit: &mut Edit<'_>, node: &Node, index: usize, switched_ms: Option<u64>) -> String {
     let (name, power) = (&node.name, &node.power);
     let field = |field| key(&["nodes", name, field]);
     let method = &power.methods[index];
@@ -285,7 +273,7 @@ fn confirm(
     };
     let has_passed = power.demand == Some(Demand::Test { method: index });
     if has_passed {
-        set_result(edit, views, node, index, TestResult::Passed);
+        set_result(edit, node, index, TestResult::Passed);
         let own = Vec::from_iter(method.devices.iter().flat_map(Device::target_ids));
         let others = power.distrusted.iter().filter(|id| !own.contains(id));
         set_list(edit, node, "power_distrusted", others);

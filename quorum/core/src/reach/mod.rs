@@ -16,20 +16,14 @@
 
 mod tracker;
 
-pub use crate::compat::reach::{Tracker, member_states, observe};
-
-/// Items for this project's own crates. They may change in any release.
-pub mod internal {
-    pub use super::tracker::Tracker;
-}
-
 use crate::ids::NodeNumber;
-use crate::node::internal::NodeReport;
+use crate::node::NodeReport;
 use crate::placement::Facts;
 use crate::views::{Network, Views};
 use minicbor::{Decode, Encode};
 use std::collections::BTreeMap;
 use std::time::Duration;
+pub use tracker::Tracker;
 
 /// The interval between two rounds of probes.
 pub const ROUND_INTERVAL: Duration = Duration::from_secs(1);
@@ -65,7 +59,7 @@ fn loss_id(node: NodeNumber, state: &NodeReport, network: &str) -> Option<String
     let Reach::Lost(round) = state.reach(network)? else {
         return None;
     };
-    Some(format!("{}.{:x}.{round}", node.0, state.life.0))
+    Some(format!("{}.{:x}.{round}", node.0, state.incarnation.0))
 }
 
 /// Returns the networks that have references.
@@ -78,10 +72,10 @@ pub fn probed_networks(views: &Views) -> impl Iterator<Item = &Network> {
 
 /// Adds to the planner's input which members get no replies, and which members confirm that.
 /// `granted_for` returns how long the owner has been granting a node leases, if that is known.
-pub(crate) fn add_unanswered(
+pub fn add_unanswered(
     views: &Views,
     states: &States,
-    seen: &mut Facts<'_>,
+    seen: &mut Facts,
     granted_for: &dyn Fn(NodeNumber) -> Option<Duration>,
 ) {
     for network in probed_networks(views) {

@@ -126,7 +126,6 @@ impl HealthChecks {
     }
 }
 
-#[doc(hidden)]
 impl Runner {
     /// Sets a group's checks by resource name. They take effect with the next assignments. A
     /// resource whose check has changed is tried again if it had failed.

@@ -25,7 +25,6 @@
 mod files;
 mod health_checks;
 mod instances;
-pub mod internal;
 mod monitor;
 mod quorum_disk;
 mod remark;
@@ -38,16 +37,14 @@ mod steps;
 mod storage;
 mod withheld;
 
-pub use crate::compat::reports::{Report, Undrained};
 pub use crate::unit::Unit;
-pub use monitor::{Checks, Found, News, Order, Restart, Spec, State};
-pub(crate) use remark::{JOB_RUNNING, Remark};
-pub(crate) use reports::GroupReport;
-pub use reports::GroupStage;
+pub use monitor::{Checks, Found, Order, ResourceUpdate, Restart, Spec, State};
+pub use remark::{Job, Remark};
+pub use reports::{GroupReport, GroupStage};
 pub(crate) use run::{Setback, Situation};
-#[doc(hidden)]
+pub use steps::{RELEASE_WAIT, Step, StepAnswer, StepId, StepOutput, Stepping};
 pub(crate) use storage::CLEANING_UP;
-pub use storage::StorageAccess;
+pub use storage::{CachedWrites, DISCARD_FAILED, StorageAccess};
 
 use crate::Instant;
 use crate::ids::Position;
@@ -55,8 +52,6 @@ use health_checks::HealthChecks;
 use run::{Bars, FailureCause, GroupRun};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
-
-crate::compat::aliases!(resource);
 
 /// The groups that the database replica assigns to this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -74,7 +69,7 @@ pub struct LocalAssignments {
 impl LocalAssignments {
     /// Sets the cutoff log position. Groups assigned before this position are not started.
     #[must_use]
-    pub const fn starting_from(mut self, starts_from: Position) -> Self {
+    pub(crate) const fn starting_from(mut self, starts_from: Position) -> Self {
         self.starts_from = starts_from;
         self
     }
@@ -112,7 +107,7 @@ pub struct Runner {
     /// leftovers are gone.
     leftovers: BTreeMap<(String, Position), Leftover>,
     /// The groups that may have cached writes for unfenced storage on this host.
-    undrained: BTreeMap<String, storage::CachedWrites>,
+    undrained: BTreeMap<String, CachedWrites>,
     /// The groups whose stop is not reported yet, because the driver has disks to give back.
     reserving: BTreeSet<String>,
     /// The groups whose volumes the driver has not managed to remove in time.
@@ -147,7 +142,7 @@ pub struct Runner {
     /// The resources that monitors have reported so far. Later events are queued in
     /// `deferred_events`.
     discovered: Vec<Found>,
-    deferred_events: Vec<News>,
+    deferred_events: Vec<ResourceUpdate>,
     /// How long a group may stay frozen. The runner terminates the group if no lease grant ends the
     /// freeze within this time.
     frozen_limit: Duration,
@@ -415,7 +410,7 @@ impl Runner {
     }
 
     /// Handles an event from a monitor.
-    pub fn on_monitor_event(&mut self, now: Instant, event: News) {
+    pub fn on_monitor_event(&mut self, now: Instant, event: ResourceUpdate) {
         if self.is_awaiting_inventory() {
             return self.deferred_events.push(event);
         }
@@ -424,60 +419,60 @@ impl Runner {
             .lacks_prerequisite(&about)
             .then_some(FailureCause::MissingPrerequisite);
         match event {
-            News::Online(unit) => {
+            ResourceUpdate::Online(unit) => {
                 if self.health.on_started(&unit) {
                     self.with_run(&unit, |run| run.on_resource_online(now, &unit.resource));
                 }
             }
-            News::Offline(unit) => {
+            ResourceUpdate::Offline(unit) => {
                 self.with_run(&unit, |run| run.on_resource_offline(now, &unit.resource));
             }
-            News::Cleared(unit) => {
+            ResourceUpdate::Cleared(unit) => {
                 self.with_run(&unit, |run| run.on_resource_cleared(&unit.resource));
             }
-            News::Says(unit, text) => {
+            ResourceUpdate::Says(unit, text) => {
                 self.with_run(&unit, |run| run.set_status_text(&unit.resource, text));
             }
-            News::Failed(unit, why) => {
+            ResourceUpdate::Failed(unit, why) => {
                 let cause = lack.unwrap_or(FailureCause::Resource);
                 self.with_run(&unit, |run| {
                     run.on_resource_failed(now, &unit.resource, why, cause);
                     run.on_resource_cleared(&unit.resource);
                 });
             }
-            News::Failing(unit, why) => {
+            ResourceUpdate::Failing(unit, why) => {
                 let cause = lack.unwrap_or(FailureCause::Resource);
                 self.with_run(&unit, |run| {
                     run.on_resource_failed(now, &unit.resource, why, cause);
                 });
             }
-            News::Unfit(unit, why) => {
+            ResourceUpdate::Unfit(unit, why) => {
                 let cause = lack.unwrap_or(FailureCause::Node);
                 self.with_run(&unit, |run| {
                     run.on_resource_failed(now, &unit.resource, why, cause);
                 });
             }
-            News::Silent(unit, what) => {
+            ResourceUpdate::Silent(unit, what) => {
                 let place = (unit.group.clone(), unit.assignment);
                 if let Some(left) = self.leftovers.get_mut(&place) {
                     left.what.clone_from(&what);
                 }
                 self.with_run(&unit, |run| run.set_leftover(now, &unit.resource, what));
             }
-            News::Frozen(group, assignment) => self.on_frozen(now, &group, assignment),
-            News::Thawed(group, assignment) => {
+            ResourceUpdate::Frozen(group, assignment) => self.on_frozen(now, &group, assignment),
+            ResourceUpdate::Thawed(group, assignment) => {
                 if let Some(run) = self.run_of(&group, assignment) {
                     run.frozen = None;
                     run.thawing = false;
                 }
             }
-            News::Ending(group, assignment) => {
+            ResourceUpdate::Ending(group, assignment) => {
                 let run = self.run_of(&group, assignment);
                 if run.is_some_and(|run| run.ending) {
                     self.record_leftover(&group, String::from("cleanup is in progress"));
                 }
             }
-            News::Ended(group, assignment) => {
+            ResourceUpdate::Ended(group, assignment) => {
                 let run = self.run_of(&group, assignment);
                 // One resource's leftovers can disappear while the other resources are still
                 // running.

@@ -46,7 +46,7 @@ impl Spec {
     /// Returns whether the resource is a file system, which flushes cached data to disk when it
     /// stops.
     #[must_use]
-    pub fn is_file_system(&self) -> bool {
+    pub(crate) fn is_file_system(&self) -> bool {
         TypeFacts::of(&self.kind).role == Role::FileSystem
     }
 
@@ -112,7 +112,7 @@ pub enum Order {
     /// Start the resource. Its group may run until the deadline of the last [`Self::Prolong`].
     Start(Unit, Box<Spec>),
     /// Stop the resource cleanly. After the timeout, freeze it, remove its addresses, report
-    /// [`News::Silent`], and terminate it.
+    /// [`ResourceUpdate::Silent`], and terminate it.
     Stop(Unit, Duration),
     /// Resume the frozen group.
     Thaw(String, Position),
@@ -122,7 +122,7 @@ pub enum Order {
 
 /// An event from a monitor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum News {
+pub enum ResourceUpdate {
     /// The resource is running.
     Online(Unit),
     /// The resource has stopped as requested and left nothing behind. Every [`Order::Stop`] gets
@@ -154,7 +154,7 @@ pub enum News {
     Ended(String, Position),
 }
 
-impl News {
+impl ResourceUpdate {
     /// Returns the name of the affected group.
     #[must_use]
     pub fn group(&self) -> &str {

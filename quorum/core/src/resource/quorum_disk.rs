@@ -44,18 +44,20 @@ impl Runner {
     }
 }
 
-/// Sets whether this node holds the quorum disk. What has failed without it then starts again.
-pub fn set_holds_quorum_disk(runner: &mut Runner, now: Instant, holds: bool) {
-    if runner.lacks_quorum_disk != holds {
-        return;
-    }
-    runner.lacks_quorum_disk = !holds;
-    let groups = runner.named.groups.iter();
-    let groups = groups.filter(|(_, assigned)| uses_quorum_disk(assigned));
-    let groups = groups.map(|(name, _)| name.clone()).collect();
-    runner.on_prerequisites_changed(now, &groups);
-}
-
 fn uses_quorum_disk(assigned: &Assigned) -> bool {
     assigned.resources.values().any(Spec::is_on_quorum_disk)
+}
+
+impl Runner {
+    /// Sets whether this node holds the quorum disk. What has failed without it then starts again.
+    pub fn set_holds_quorum_disk(&mut self, now: Instant, holds: bool) {
+        if self.lacks_quorum_disk != holds {
+            return;
+        }
+        self.lacks_quorum_disk = !holds;
+        let groups = self.named.groups.iter();
+        let groups = groups.filter(|(_, assigned)| uses_quorum_disk(assigned));
+        let groups = groups.map(|(name, _)| name.clone()).collect();
+        self.on_prerequisites_changed(now, &groups);
+    }
 }

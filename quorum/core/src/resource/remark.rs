@@ -1,7 +1,10 @@
 //! What a node reports about a resource in addition to its state.
 
+use super::{Spec, State};
 use crate::health_check::{FAILING_PREFIX, WAITING_PREFIX};
+use crate::kinds::{NO_RUN_PREFIX, RUN_FAILED_PREFIX, TypeFacts};
 use crate::migration::Verdict;
+use crate::migration::group_of_side;
 use minicbor::{Decode, Encode};
 use std::fmt;
 
@@ -59,5 +62,57 @@ impl fmt::Display for Job {
             (None, true) => f.write_str(JOB_RUNNING),
             (None, false) => Ok(()),
         }
+    }
+}
+
+impl Remark {
+    /// Interprets a monitor's update. Only the workers of timers and of migration steps state
+    /// facts, so no text of a user's program is ever parsed.
+    pub(crate) fn from_worker(group: &str, spec: &Spec, state: &State, text: &str) -> Self {
+        let is_step_done = group_of_side(group).is_some() && *state == State::Online;
+        let is_timer = TypeFacts::of(&spec.kind).is_timer();
+        let verdict = is_step_done.then(|| Verdict::of(text)).flatten();
+        let fact = verdict
+            .map(Self::Verdict)
+            .or_else(|| is_timer.then(|| Job::of(text))?.map(Self::Job));
+        fact.unwrap_or_else(|| Self::Text(text.to_owned()))
+    }
+
+    /// Returns the text for a status document. A message that its readers would mistake for a fact
+    /// is put in quotation marks.
+    #[must_use]
+    pub fn document_text(&self) -> String {
+        match self {
+            Self::Text(text) => quote(text),
+            Self::CheckAwaited(why) => Self::CheckAwaited(quote(why)).to_string(),
+            Self::CheckFailing(why) => Self::CheckFailing(quote(why)).to_string(),
+            Self::Job(_) | Self::Verdict(_) => self.to_string(),
+        }
+    }
+}
+
+fn quote(text: &str) -> String {
+    let prefixes = [
+        WAITING_PREFIX,
+        FAILING_PREFIX,
+        RUN_FAILED_PREFIX,
+        NO_RUN_PREFIX,
+    ];
+    let reads_like_a_fact =
+        text.ends_with(JOB_RUNNING) || prefixes.iter().any(|prefix| text.starts_with(prefix));
+    let mark = if reads_like_a_fact { "\"" } else { "" };
+    format!("{mark}{text}{mark}")
+}
+
+impl Job {
+    /// Parses the message of a timer's worker.
+    fn of(text: &str) -> Option<Self> {
+        let before = text.strip_suffix(JOB_RUNNING);
+        let why = before.map_or(text, |rest| rest.strip_suffix("; ").unwrap_or(rest));
+        let has_failed = why.starts_with(RUN_FAILED_PREFIX) || why.starts_with(NO_RUN_PREFIX);
+        (has_failed || text == JOB_RUNNING).then(|| Self {
+            is_running: before.is_some(),
+            failure: has_failed.then(|| why.to_owned()),
+        })
     }
 }

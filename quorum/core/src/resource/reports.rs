@@ -307,3 +307,18 @@ impl GroupReport {
 fn leftover_message(what: &str) -> String {
     format!("left over on this node from the previous run: {what}")
 }
+
+impl Runner {
+    /// Returns a report for every group that involves this node. The map is empty until the
+    /// monitors have replied.
+    #[must_use]
+    pub fn reports(&self) -> BTreeMap<String, GroupReport> {
+        let groups = self
+            .known_groups()
+            .into_iter()
+            .filter(|_| !self.is_awaiting_inventory());
+        groups
+            .filter_map(|group| Some((group.clone(), self.report_of(group)?)))
+            .collect()
+    }
+}

@@ -16,7 +16,6 @@ pub(crate) const CLEANING_UP: &str = "its previous run there is still being clea
 pub const DISCARD_FAILED: &str = "old writes to its unfenced storage cannot be discarded";
 
 /// What an assignment may do with its unfenced storage.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StorageAccess {
     /// It is still this node's, under a current lease. Only this, or a thaw, opens a closed gate.
@@ -40,7 +39,6 @@ pub struct CachedWrites {
     pub is_gate_closed: bool,
 }
 
-#[doc(hidden)]
 impl Runner {
     /// Returns what an assignment may do with its unfenced storage.
     #[must_use]
@@ -63,12 +61,7 @@ impl Runner {
     }
 
     /// Sets the state of a group's unfenced storage. `None` means that it is drained.
-    pub(crate) fn set_cached_writes(
-        &mut self,
-        now: Instant,
-        group: &str,
-        state: Option<CachedWrites>,
-    ) {
+    pub fn set_cached_writes(&mut self, now: Instant, group: &str, state: Option<CachedWrites>) {
         match state {
             Some(state) => self.undrained.insert(group.to_owned(), state),
             None => self.undrained.remove(group),
@@ -151,11 +144,13 @@ impl Runner {
     }
 }
 
-/// Sets the groups that must not return to this node, because their volumes are still active.
-/// Returns whether that is a change.
-pub fn set_overdue_teardowns(runner: &mut Runner, groups: BTreeSet<String>) -> bool {
-    let before = std::mem::replace(&mut runner.overdue_teardowns, groups);
-    let changed = before.symmetric_difference(&runner.overdue_teardowns);
-    runner.dirty.extend(changed.cloned());
-    before != runner.overdue_teardowns
+impl Runner {
+    /// Sets the groups that must not return to this node, because their volumes are still active.
+    /// Returns whether that is a change.
+    pub fn set_overdue_teardowns(&mut self, groups: BTreeSet<String>) -> bool {
+        let before = std::mem::replace(&mut self.overdue_teardowns, groups);
+        let changed = before.symmetric_difference(&self.overdue_teardowns);
+        self.dirty.extend(changed.cloned());
+        before != self.overdue_teardowns
+    }
 }

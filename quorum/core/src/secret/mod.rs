@@ -28,7 +28,7 @@ pub const ROOT: &str = "secrets";
 pub const LAST_REMOVAL: &str = "_removed";
 
 /// Maximum number of secrets in a cluster.
-pub const SECRETS_MAX: usize = 512;
+pub(crate) const SECRETS_MAX: usize = 512;
 
 /// Maximum size of a value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 64 * 1024;

@@ -229,21 +229,21 @@ impl Ordering {
     /// them.
     fn report_contradiction(&mut self, node: NodeNumber, standing: Standing) {
         let log = self.replica.position();
-        let parcel = ReplicationMessage::Contradicts(ContradictionNotice { standing, log });
+        let message = ReplicationMessage::Contradicts(ContradictionNotice { standing, log });
         let to = vec![node];
-        self.outputs.push_back(Output::Send { to, parcel });
+        self.outputs.push_back(Output::Send { to, message });
         let found = Found::Contradicts(Contradiction {
             log,
-            copy: standing.position,
+            replica: standing.position,
             node,
         });
         self.outputs.push_back(Output::Found(found));
     }
 
     fn replace_replica(&mut self, node: NodeNumber, standing: Standing, why: ReplicaMismatch) {
-        let parcel = ReplicationMessage::SetAside(SetAside { standing, why });
+        let message = ReplicationMessage::SetAside(SetAside { standing, why });
         let to = vec![node];
-        self.outputs.push_back(Output::Send { to, parcel });
+        self.outputs.push_back(Output::Send { to, message });
         let found = Found::Unlike {
             node,
             standing,

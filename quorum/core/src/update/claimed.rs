@@ -88,7 +88,7 @@ impl Claimed {
             exhausted: BTreeSet::new(),
             outputs: VecDeque::new(),
         };
-        if guards.stands(Guard::OwnCopyIsCompared) {
+        if guards.stands(Guard::OwnReplicaIsCompared) {
             claimed.compare_replica_with_log(own);
         }
         Ok(claimed)
@@ -120,13 +120,14 @@ impl Claimed {
         self.own = Some(own);
     }
 
-    /// Continues from `copy` if it contains the newest known state plus further records.
-    fn restore_snapshot(&mut self, copy: DatabaseReplica) {
-        let is_later = copy.position() > self.newest.position();
-        let has_all = is_later && copy.database.includes(self.newest.standing());
-        if has_all && copy.database.is_sound() && self.guards.stands(Guard::NewestCopyCounts) {
-            self.newest = copy.database.clone();
-            self.snapshot = Some(copy.with_guards(self.guards));
+    /// Continues from `replica` if it contains the newest known state plus further records.
+    fn restore_snapshot(&mut self, replica: DatabaseReplica) {
+        let is_later = replica.position() > self.newest.position();
+        let has_all = is_later && replica.database.includes(self.newest.standing());
+        if has_all && replica.database.is_sound() && self.guards.stands(Guard::NewestReplicaCounts)
+        {
+            self.newest = replica.database.clone();
+            self.snapshot = Some(replica.with_guards(self.guards));
             self.lost.clear();
         }
     }
@@ -162,7 +163,7 @@ impl Claimed {
 
     /// Returns the state that this node knows to be durable: its own replica, or the log.
     #[must_use]
-    pub fn copy(&self) -> &DatabaseReplica {
+    pub fn replica(&self) -> &DatabaseReplica {
         self.own.as_ref().unwrap_or(&self.log)
     }
 
@@ -215,15 +216,12 @@ impl Claimed {
             self.asked.insert(node);
             let message = ReplicationMessage::Want(self.newest.standing());
             let to = vec![node];
-            self.outputs.push_back(Output::Send {
-                to,
-                parcel: message,
-            });
+            self.outputs.push_back(Output::Send { to, message });
         }
     }
 
     /// Handles the loss of the connection to `node`.
-    pub fn on_disconnected(&mut self, node: NodeNumber) {
+    pub(crate) fn on_disconnected(&mut self, node: NodeNumber) {
         self.reports.remove(&node);
         self.asked.remove(&node);
     }
@@ -231,7 +229,7 @@ impl Claimed {
     /// Returns whether a member whose replica is at `applied` may still send records that the log
     /// lacks.
     #[must_use]
-    pub fn expects_records_from(&self, node: NodeNumber, applied: Position) -> bool {
+    pub(crate) fn expects_records_from(&self, node: NodeNumber, applied: Position) -> bool {
         let is_ahead = applied > self.newest.position();
         self.asked.contains(&node) || is_ahead && !self.exhausted.contains(&node)
     }
@@ -259,15 +257,15 @@ impl Claimed {
             .iter()
             .filter(|(node, _)| knows(**node) >= disk);
         let reports = reports.map(|(node, report)| (*node, report.standing));
-        let reports = reports.filter(|(node, copy)| {
-            !self.has_followed || self.expects_records_from(*node, copy.position)
+        let reports = reports.filter(|(node, replica)| {
+            !self.has_followed || self.expects_records_from(*node, replica.position)
         });
         let mut copies = own.chain(reports);
-        let conflicts = |copy| contradicts(self.guards, &self.newest, since, copy);
-        let (node, copy) = copies.find(|(_, copy)| conflicts(*copy))?;
+        let conflicts = |replica| contradicts(self.guards, &self.newest, since, replica);
+        let (node, replica) = copies.find(|(_, replica)| conflicts(*replica))?;
         Some(Contradiction {
             log: self.newest.position(),
-            copy: copy.position,
+            replica: replica.position,
             node,
         })
     }
@@ -296,13 +294,13 @@ impl Claimed {
     ) -> Opening {
         let log = self.log.position();
         let has_snapshot = self.snapshot.is_some();
-        let copy = self.snapshot.unwrap_or(self.log);
+        let replica = self.snapshot.unwrap_or(self.log);
         let mut ordering = Ordering {
             me: self.me,
             cluster: self.cluster,
             guards: self.guards,
-            newest: copy.database.clone(),
-            replica: copy,
+            newest: replica.database.clone(),
+            replica,
             term_since: Epoch(0),
             appended: super::appended::UnacknowledgedRecords::default(),
             callers: Callers::default(),
@@ -321,12 +319,12 @@ impl Claimed {
             last: last.position(),
         });
         let restored = if has_snapshot {
-            let copy = self.newest.position();
+            let replica = self.newest.position();
             ordering.outputs.push_back(Output::Checkpoint {
                 upto: ordering.replica.position(),
                 database: Bytes(Arc::new(ordering.replica.database.to_bytes())),
             });
-            Some(Found::WasOlder { log, copy })
+            Some(Found::WasOlder { log, replica })
         } else {
             restored
         };
@@ -383,7 +381,7 @@ impl Opening {
 
     /// Returns the state that this node knows to be durable.
     #[must_use]
-    pub fn copy(&self) -> &DatabaseReplica {
+    pub fn replica(&self) -> &DatabaseReplica {
         self.own.as_ref().unwrap_or(&self.ordering.replica)
     }
 
@@ -406,7 +404,7 @@ impl Opening {
     }
 
     /// Handles the loss of the connection to `node`.
-    pub fn on_disconnected(&mut self, node: NodeNumber) {
+    pub(crate) fn on_disconnected(&mut self, node: NodeNumber) {
         self.reports.remove(&node);
     }
 
@@ -429,9 +427,9 @@ impl Opening {
         let own = self
             .own
             .filter(|own| !ordering.replica.database.includes(own.database.standing()));
-        if let Some(copy) = own {
+        if let Some(replica) = own {
             let why = ReplicaMismatch::LogHasLost;
-            let aside = Box::new(SetAsideReplica { why, copy });
+            let aside = Box::new(SetAsideReplica { why, replica });
             ordering.outputs.push_back(Output::SetAside(aside));
         }
         for (node, report) in self.reports {
@@ -444,7 +442,7 @@ impl Opening {
     /// node's own replica unchanged.
     #[must_use]
     pub fn end(self) -> DatabaseReplica {
-        let Ended { copy, .. } = self.ordering.end();
-        self.own.unwrap_or(copy)
+        let Ended { replica, .. } = self.ordering.end();
+        self.own.unwrap_or(replica)
     }
 }

@@ -29,7 +29,7 @@ pub struct Contradiction {
     /// The position of the log on the quorum disk.
     pub log: Position,
     /// The position of the replica.
-    pub copy: Position,
+    pub replica: Position,
     /// The node that has the replica.
     pub node: NodeNumber,
 }

@@ -41,7 +41,7 @@ quorum_protocol::guards! {
     // Replicas.
     /// A replica accepts a snapshot only if the snapshot includes the replica's position. This
     /// rules out older snapshots, and snapshots from a history that lacks the replica's records.
-    SnapshotsIncludeTheCopy,
+    SnapshotsIncludeTheReplica,
     /// A position consists of an epoch and an index, because the indexes of lost records are
     /// reused.
     PositionsNameTheirEpoch,
@@ -55,13 +55,13 @@ quorum_protocol::guards! {
 
     // A new owner.
     /// A new owner compares its own replica with the log before it adopts the log's state.
-    OwnCopyIsCompared,
+    OwnReplicaIsCompared,
     /// Before starting its epoch, a new owner appends any records that are missing from the log but
     /// survive on a node.
     LostRecordsAreAppendedAgain,
     /// If no node still has the individual records that the log lacks, a new owner continues from
     /// the newest replica.
-    NewestCopyCounts,
+    NewestReplicaCounts,
     /// Only an operator chooses between two contradicting histories.
     PeopleChooseHistories,
     /// A new owner's epoch is above every epoch that any node has seen.

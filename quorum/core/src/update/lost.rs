@@ -42,7 +42,7 @@ impl SetAsideReplica {
         if self.why != ReplicaMismatch::LogHasLost {
             return Vec::new();
         }
-        let (database, tail) = (&self.copy.database, &self.copy.tail);
+        let (database, tail) = (&self.replica.database, &self.replica.tail);
         let recovered_ms = database.views().cluster.disk_since.recovered_ms;
         let id = |standing| ChangeId {
             standing,

@@ -140,10 +140,7 @@ impl Members {
                         member.awaits_snapshot = is_snapshot;
                     }
                 }
-                outputs.push_back(Output::Send {
-                    to,
-                    parcel: message,
-                });
+                outputs.push_back(Output::Send { to, message });
             }
         }
     }

@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 /// A replication message.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
-#[non_exhaustive]
 pub enum ReplicationMessage {
     /// The next records from the owner, or the records that a new owner requested.
     #[n(0)]

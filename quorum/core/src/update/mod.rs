@@ -47,7 +47,6 @@ pub use callers::LeaseExpiries;
 pub use claimed::{Claimed, ForeignLog, Opened, Opening};
 pub use contradiction::Contradiction;
 pub(crate) use contradiction::skip_epochs;
-#[doc(hidden)]
 pub use guards::{Guard, Guards};
 pub use lost::ChangeId;
 pub use message::{
@@ -59,5 +58,3 @@ pub use output::{Caller, End, Found, InvalidRequestReason, Output, Reply, Unknow
 pub use record::Record;
 pub use replica::{DatabaseReplica, Reached, Received, SetAsideReplica};
 pub use watch::Watched;
-
-crate::compat::aliases!(update);

@@ -24,6 +24,7 @@ use crate::database::{
     TransactionPayload,
 };
 use crate::ids::{ClusterId, Epoch, NodeNumber, Position};
+use crate::level_migration;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -44,9 +45,9 @@ pub struct Ask {
 
 impl Ask {
     /// Maximum length of the requester's name, in bytes.
-    pub const WHO_BYTES_MAX: usize = 256;
+    pub(crate) const WHO_BYTES_MAX: usize = 256;
     /// Maximum length of the reason, in bytes.
-    pub const REASON_BYTES_MAX: usize = 1024;
+    pub(crate) const REASON_BYTES_MAX: usize = 1024;
 }
 
 /// The owner's state machine once its epoch transaction is durable.
@@ -79,7 +80,7 @@ pub struct Ordering {
 impl Ordering {
     /// Returns this node's replica, which contains only records that the log has acknowledged.
     #[must_use]
-    pub const fn copy(&self) -> &DatabaseReplica {
+    pub const fn replica(&self) -> &DatabaseReplica {
         &self.replica
     }
 
@@ -98,7 +99,6 @@ impl Ordering {
     }
 
     /// Injects memory corruption, for tests.
-    #[doc(hidden)]
     pub fn inject_corruption(&mut self, key: &crate::database::Key, noticed: bool) {
         self.replica.database.inject_corruption(key, noticed);
         self.newest.inject_corruption(key, noticed);
@@ -260,6 +260,26 @@ impl Ordering {
         if self.is_overloaded() {
             return None;
         }
+        self.append_regardless_of_load(at_ms, who, reason, effects)
+    }
+
+    /// Appends what is left of the [migration](level_migration), however long the log's queue gets.
+    pub(crate) fn migrate(&mut self, at_ms: u64) {
+        while let Some(effects) = level_migration::next_record(self.newest()) {
+            let level = self.newest().views().cluster.level;
+            let reason = format!("the data of protocol level {level} is migrated");
+            self.append_regardless_of_load(at_ms, "upgrade", reason, effects)
+                .expect("a part of the migration fits into a record");
+        }
+    }
+
+    fn append_regardless_of_load(
+        &mut self,
+        at_ms: u64,
+        who: &str,
+        reason: String,
+        effects: Vec<Effect>,
+    ) -> Option<Position> {
         let transaction = self.transaction(
             at_ms,
             who.to_owned(),
@@ -420,7 +440,7 @@ impl Ordering {
     /// authoritative.
     pub(crate) fn on_corruption(&mut self) {
         if !std::mem::replace(&mut self.is_corrupt, true) {
-            self.outputs.push_back(Output::End(End::CopyIsWrong));
+            self.outputs.push_back(Output::End(End::ReplicaIsWrong));
         }
     }
 
@@ -466,7 +486,7 @@ impl Ordering {
             // The sender is an earlier or later owner, which can use this owner's durable records.
             ReplicationMessage::Want(after) => self.outputs.push_back(Output::Send {
                 to: vec![from],
-                parcel: ReplicationMessage::Records(self.replica.batch_after(*after)),
+                message: ReplicationMessage::Records(self.replica.batch_after(*after)),
             }),
             ReplicationMessage::Records(records) => {
                 self.seen_epoch(now, records.after.position.epoch);
@@ -480,7 +500,7 @@ impl Ordering {
     }
 
     /// Handles the loss of the connection to `node`.
-    pub fn on_disconnected(&mut self, node: NodeNumber) {
+    pub(crate) fn on_disconnected(&mut self, node: NodeNumber) {
         self.members.on_disconnected(node);
         self.anomalies.on_disconnected(node);
     }
@@ -498,7 +518,7 @@ impl Ordering {
             .is_corrupt
             .then(|| self.replica.reset(ReplicaMismatch::Differs));
         Ended {
-            copy: self.replica,
+            replica: self.replica,
             aside,
             unanswered: self.callers.into_remaining(),
         }
@@ -509,7 +529,7 @@ impl Ordering {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ended {
     /// This node's replica.
-    pub copy: DatabaseReplica,
+    pub replica: DatabaseReplica,
     /// The previous replica, if it was corrupt and has been replaced by an empty one.
     pub aside: Option<SetAsideReplica>,
     /// The callers whose requests have an unknown outcome. The node notifies them, and they retry

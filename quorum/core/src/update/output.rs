@@ -9,7 +9,6 @@ use crate::ids::{NodeNumber, Position};
 
 /// An action for the node. Outputs are carried out in sequence.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum Output {
     /// Append this record to the log, after the previous one. If the log has no room for it, append
     /// nothing until the same record is resubmitted.
@@ -26,7 +25,7 @@ pub enum Output {
         /// The recipients.
         to: Vec<NodeNumber>,
         /// The message.
-        parcel: ReplicationMessage,
+        message: ReplicationMessage,
     },
     /// Reply to a caller.
     Answer {
@@ -58,7 +57,6 @@ pub enum Output {
 
 /// A finding that the operator must know about.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum Found {
     /// The disk lost acknowledged writes, and the owner has restored them to the log.
     Restored {
@@ -73,7 +71,7 @@ pub enum Found {
         /// The position of the log.
         log: Position,
         /// The position of the replica.
-        copy: Position,
+        replica: Position,
     },
     /// A node's replica and the log contradict each other, and neither was chosen.
     Contradicts(Contradiction),
@@ -90,11 +88,10 @@ pub enum Found {
 
 /// Why the owner's state machine must stop.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum End {
     /// The owner's replica was corrupted by a memory fault or a bug. The log is authoritative.
     #[error("this node's copy of the database does not match the log")]
-    CopyIsWrong,
+    ReplicaIsWrong,
     /// A record did not fit into the log even directly after a checkpoint.
     #[error("the log is too small for the record")]
     LogIsTooSmall,
@@ -133,7 +130,6 @@ pub enum Reply {
 
 /// Why a request is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum InvalidRequestReason {
     /// The change does not fit into a record.
     #[error(
@@ -155,7 +151,6 @@ pub enum InvalidRequestReason {
 
 /// Why a request's outcome is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Unknown {
     /// Earlier owners may not have stopped yet.
     #[error("the new owner is not accepting requests yet")]

@@ -43,19 +43,10 @@ pub struct SetAsideReplica {
     /// Why the replica was set aside.
     pub why: ReplicaMismatch,
     /// The replica.
-    pub copy: DatabaseReplica,
+    pub replica: DatabaseReplica,
 }
 
-impl SetAsideReplica {
-    /// Returns the replica's retained records that `database` does not contain, oldest first.
-    pub fn records_missing_from<'a>(
-        &'a self,
-        database: &'a Database,
-    ) -> impl Iterator<Item = &'a Record> {
-        let records = self.copy.tail.entries().map(|entry| (entry, &entry.record));
-        records.filter_map(|(entry, record)| (!database.includes(entry.standing)).then_some(record))
-    }
-}
+impl SetAsideReplica {}
 
 /// Whether a replica has reached a position.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -80,7 +71,6 @@ impl DatabaseReplica {
     }
 
     /// Replaces the guards, for tests.
-    #[doc(hidden)]
     #[must_use]
     pub const fn with_guards(mut self, guards: Guards) -> Self {
         self.guards = guards;
@@ -88,7 +78,6 @@ impl DatabaseReplica {
     }
 
     /// Injects memory corruption, for tests.
-    #[doc(hidden)]
     pub fn inject_corruption(&mut self, key: &crate::database::Key, noticed: bool) {
         self.database.inject_corruption(key, noticed);
     }
@@ -227,7 +216,7 @@ impl DatabaseReplica {
         let is_new = database.position() != self.position();
         // This also rejects a snapshot that is older than the replica.
         let same_history = database.includes(self.database.standing())
-            || !self.guards.stands(Guard::SnapshotsIncludeTheCopy);
+            || !self.guards.stands(Guard::SnapshotsIncludeTheReplica);
         let same_cluster =
             self.database.cluster().is_none() || self.database.cluster() == database.cluster();
         let moved = is_new && same_history && same_cluster;
@@ -264,8 +253,8 @@ impl DatabaseReplica {
     /// Replaces the replica with an empty one, and returns the old one.
     pub(crate) fn reset(&mut self, why: ReplicaMismatch) -> SetAsideReplica {
         let empty = Self::default().with_guards(self.guards);
-        let copy = std::mem::replace(self, empty);
-        SetAsideReplica { why, copy }
+        let replica = std::mem::replace(self, empty);
+        SetAsideReplica { why, replica }
     }
 
     /// Returns the update for another replica with the same history. The update contains the

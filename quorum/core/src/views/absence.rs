@@ -4,7 +4,6 @@ use super::read::{Broken, Reader};
 use super::{Edit, Node, Views, key};
 use crate::database::Key;
 use crate::ids::Position;
-use crate::level::Level;
 use std::time::Duration;
 
 /// The default of `promise_s`, which covers a change of controllers in a disk array.
@@ -13,7 +12,6 @@ pub(super) const PROMISE_MAX_S: i64 = 600;
 
 /// The record that a node is absent.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct AbsenceMark {
     /// The position of the record.
     pub at: Position,
@@ -51,7 +49,6 @@ impl AbsenceMark {
 
 impl Node {
     /// Returns how much longer a failover takes if this node wins the quorum disk.
-    #[doc(hidden)]
     #[must_use]
     pub fn takeover_delay(&self) -> Option<Duration> {
         Some(self.absence.filter(|_| self.has_disk)?.limit)
@@ -60,7 +57,6 @@ impl Node {
 
 impl Views {
     /// Returns whether `node` is expected to reach the quorum disks.
-    #[doc(hidden)]
     #[must_use]
     pub fn uses_disk(&self, node: &str) -> bool {
         self.nodes.get(node).is_none_or(|node| node.has_disk)
@@ -68,12 +64,11 @@ impl Views {
 
     /// Returns the limit of new absence marks, or zero if no node should be marked. In a cluster
     /// that is shutting down, marks protect nothing and would only delay the next start.
-    #[doc(hidden)]
     #[must_use]
-    pub fn absence_limit(&self) -> Duration {
-        let stays = |node: &Node| node.has_disk && node.life.is_some() && !node.leaving;
+    pub(crate) fn absence_limit(&self) -> Duration {
+        let stays = |node: &Node| node.has_disk && node.incarnation.is_some() && !node.leaving;
         let is_running = !self.cluster.stopped && self.nodes.values().any(stays);
-        if is_running && self.cluster.has_level(Level::THREE) {
+        if is_running {
             let seconds = self.cluster.promise_s.unwrap_or(PROMISE_DEFAULT_S);
             Duration::from_secs(seconds.into())
         } else {

@@ -7,7 +7,6 @@ use super::episode_step::Step;
 
 /// The event details passed to an alert agent, in addition to the event's subject.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Alert {
     /// A node joined or left. Contains its new state.
     Node(&'static str),

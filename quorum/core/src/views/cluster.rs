@@ -11,7 +11,6 @@ use std::time::Duration;
 
 /// Cluster-wide settings and state.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-#[non_exhaustive]
 pub struct Cluster {
     /// The cluster's name; empty until the cluster is created.
     pub name: String,
@@ -64,7 +63,6 @@ pub struct Cluster {
 
 /// How nodes find a quorum disk that they have not used yet.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
-#[non_exhaustive]
 pub struct DiskPlace {
     /// The disk's WWID.
     #[n(0)]
@@ -140,7 +138,6 @@ impl DiskPlace {
     }
 
     /// Returns the effects that record the byte range of the log.
-    #[doc(hidden)]
     pub fn log_range_effects(&self) -> impl Iterator<Item = Effect> {
         let [_, from, end] = DISK_KEYS;
         let bounds = self
@@ -154,7 +151,7 @@ impl DiskPlace {
 
     /// Returns whether `key` describes the current or the next quorum disk.
     #[must_use]
-    pub fn is_described_by(&self, key: &Key) -> bool {
+    pub(crate) fn is_described_by(&self, key: &Key) -> bool {
         is_disk_key(key)
     }
 }
@@ -298,7 +295,6 @@ impl Cluster {
 
 /// A user-defined resource type, as opposed to a built-in one.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct ResourceType {
     /// The type's name.
     pub name: String,

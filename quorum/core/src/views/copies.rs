@@ -5,12 +5,10 @@ use super::read::{Broken, Reader};
 use super::{Cluster, Failure, Group, Resource};
 use crate::ids::Position;
 use crate::kinds::{self, TypeFacts};
-use crate::level::Level;
 use minicbor::{Decode, Encode};
 
 /// Which copies of a group's data are current. One record covers all its replicated resources.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct Copies {
     /// The nodes whose copies have every acknowledged write.
     pub current: Vec<String>,
@@ -29,18 +27,18 @@ pub struct Copies {
     pub quorum: Option<Quorum>,
     /// When an operator last requested a full resynchronisation of each listed copy.
     pub refills: Vec<Failure>,
-    /// The cluster's protocol level when the group first ran. Any level below 3 is represented as
-    /// level 1.
-    pub first_level: Level,
-    /// The entry of the group's first record, from level 4 on.
-    pub(crate) first_at: Option<Position>,
+    /// Whether the first record is from below protocol level 3. Such a group keeps the defaults
+    /// with which its data was set up.
+    pub keeps_earlier_defaults: bool,
+    /// The entry of the group's first record, which distinguishes the group from an earlier one of
+    /// the same name. A record from below level 4 has none.
+    pub first_at: Option<Position>,
     /// The time of the last recovery of the cluster's log before this record was written.
     recovered_ms: u64,
 }
 
 /// Each acknowledged write is on the primary, and may be missing on some of the current standbys.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
-#[non_exhaustive]
 pub struct Quorum {
     /// The node with the primary.
     #[n(0)]
@@ -60,7 +58,6 @@ impl Quorum {
 
 /// The group settings that determine which copies a write waits for.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-#[non_exhaustive]
 pub struct Replication {
     /// Whether a write must reach more than one copy before it is acknowledged.
     pub is_strict: bool,
@@ -117,7 +114,7 @@ impl Copies {
             marks: marks.map_err(|why| read.field_error("marks", why))?,
             quorum: primary.map(|primary| Quorum { primary, misses }),
             refills: read.parsed_list("refills")?,
-            first_level: Level::new(read.number("first_level", 1)?),
+            keeps_earlier_defaults: read.number("first_level", 1)? < 3,
             first_at: read.position("first_at")?,
             current: read.list("current")?,
             at,

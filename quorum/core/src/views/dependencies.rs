@@ -5,7 +5,6 @@ use crate::ids::Position;
 
 impl Group {
     /// The settings that list groups which start before this group.
-    #[doc(hidden)]
     pub const ORDER_SETTINGS: [&str; 4] = ["after", "needs", "needs_here", "restart_with"];
 
     /// Returns each setting that lists other groups, with its value.
@@ -32,7 +31,6 @@ impl Group {
     }
 
     /// Returns the groups that start before this group.
-    #[doc(hidden)]
     pub fn predecessors(&self) -> impl Iterator<Item = &String> {
         self.after.iter().chain(self.requirements())
     }
@@ -47,7 +45,6 @@ impl Views {
     }
 
     /// Returns the groups and instances that do not start without the group `name`.
-    #[doc(hidden)]
     #[must_use]
     pub fn dependents(&self, name: &str) -> Vec<&Group> {
         let mut groups = self.successors(name);

@@ -9,7 +9,6 @@ use crate::database::{Effect, Transaction, Value};
 
 /// The quorum disks.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-#[non_exhaustive]
 pub struct DiskSet {
     /// The current voting disks.
     pub present: Vec<DiskPlace>,
@@ -35,7 +34,7 @@ impl DiskSet {
     /// set with one disk fewer.
     pub const SIZES: [usize; 3] = [1, 3, 5];
     /// Maximum number of spares.
-    pub const SPARES_MAX: usize = 4;
+    pub(crate) const SPARES_MAX: usize = 4;
 
     pub(crate) const KEYS: [&str; 5] = [
         "disks",
@@ -119,7 +118,10 @@ impl DiskSet {
     /// Returns the highest value that a majority of the disks has reached, such as a proof of
     /// ownership or a log position. During a reconfiguration, both the old and the new set need a
     /// majority.
-    pub fn highest_on_majority<T: Ord + Copy>(&self, of: impl Fn(&str) -> Option<T>) -> Option<T> {
+    pub(crate) fn highest_on_majority<T: Ord + Copy>(
+        &self,
+        of: impl Fn(&str) -> Option<T>,
+    ) -> Option<T> {
         let reached = |disks: &[DiskPlace]| {
             let mut values: Vec<T> = disks.iter().filter_map(|disk| of(&disk.wwid)).collect();
             values.sort_unstable_by(|one, other| other.cmp(one));

@@ -38,7 +38,6 @@ impl fmt::Display for ExclusiveObject {
 
 /// Two resources that both use the same exclusive object.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[non_exhaustive]
 pub struct Duplicate {
     /// The resources, each as `GROUP.RESOURCE`, in alphabetical order.
     pub resources: [String; 2],

@@ -21,7 +21,6 @@ use crate::kinds::TypeFacts;
 
 /// The type of a key's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Form {
     /// A string with the given maximum length in bytes.
     Text(usize),
@@ -447,7 +446,6 @@ pub fn fields_of(objects: &str) -> &'static [Field] {
 
 /// Returns whether `name` is a common setting for a resource of this type, and not a parameter.
 /// Third-party types have no health check, and may use its names for their own parameters.
-#[doc(hidden)]
 #[must_use]
 pub fn is_resource_setting(kind: &str, name: &str) -> bool {
     let mut fields = RESOURCE_FIELDS.iter();

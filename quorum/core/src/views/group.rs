@@ -18,7 +18,6 @@ use std::str::FromStr;
 
 /// A group of resources that move together.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct Group {
     /// The group's name.
     pub name: String,
@@ -74,7 +73,6 @@ pub struct Group {
     /// move it. A cluster-wide hold covers every group that is not already stopping or moving.
     pub held: bool,
     /// The fencing method that the operator has set, or `None` to choose one for each assignment.
-    #[doc(hidden)]
     pub fencing_method: Option<FencingMethod>,
     /// Whether the operator accepts that the automatic choice can be the lease.
     pub(crate) may_fall_back_to_lease: bool,
@@ -86,7 +84,6 @@ pub struct Group {
     /// The group's assignment. Only the assigned node may run the group.
     pub assignment: Option<Assignment>,
     /// What a failover of the current assignment waits for, in addition to the lease.
-    #[doc(hidden)]
     pub fencing_wait: Option<FencingWait>,
     /// Whether the release is a failover. Set only for groups that leave files or data behind.
     pub(crate) fails_over: bool,
@@ -326,7 +323,7 @@ impl Group {
     /// Returns whether the group may fail back at `minute` of `day`, where Monday is 0. A window
     /// that crosses midnight belongs to the day on which it opens.
     #[must_use]
-    pub const fn may_fail_back(&self, day: u8, minute: u16) -> bool {
+    pub(crate) const fn may_fail_back(&self, day: u8, minute: u16) -> bool {
         let day = match self.failback {
             Failback::Between { from, .. } if minute < from => day % 7 + 6,
             Failback::Between { .. } | Failback::Always | Failback::Never => day,
@@ -337,7 +334,7 @@ impl Group {
     /// Returns whether the cluster moved the group away from `node`. Earlier versions recorded only
     /// the first node that the group was moved from.
     #[must_use]
-    pub fn was_moved_from(&self, node: &str) -> bool {
+    pub(crate) fn was_moved_from(&self, node: &str) -> bool {
         self.displaced.as_deref() == Some(node) || self.away_from.iter().any(|from| from == node)
     }
 

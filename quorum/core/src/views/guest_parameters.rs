@@ -10,7 +10,6 @@ pub(crate) type Parameters = BTreeMap<String, String>;
 pub const STRICT: &str = "qctl-strict";
 /// The parameter added to a guest whose group requires a watchdog or a power device. Such a guest
 /// may use storage that cannot be reserved.
-#[doc(hidden)]
 pub const HOST_FENCED: &str = "qctl-host-fenced";
 /// The parameter that preserves the boot digest of a guest whose parameters changed without a
 /// restart.
@@ -25,18 +24,21 @@ pub const BOOT_FROM: &str = "boot_from";
 /// The parameter that names the network for migrations.
 pub const NETWORK: &str = "network";
 
-/// The parameters that require protocol level 3. Changing them does not restart a guest.
-pub(crate) const LEVEL_3_PARAMETERS: [&str; 7] = [
+/// The parameters that can change without restarting a guest.
+const NO_RESTART_PARAMETERS: [&str; 12] = [
     ADOPT,
+    "agent",
     "bandwidth",
     BOOT_FROM,
+    "live",
+    "migrate_s",
     NETWORK,
     "on_shutdown",
     ORIGIN,
+    "shared",
     "tls",
+    "uri",
 ];
-/// Parameters that can change without restarting a guest, in addition to `LEVEL_3_PARAMETERS`.
-const NO_RESTART_PARAMETERS: [&str; 5] = ["agent", "live", "migrate_s", "shared", "uri"];
 
 fn digest_of(parameters: &Parameters, counts: impl Fn(&str) -> bool) -> String {
     let all = parameters.iter();
@@ -55,7 +57,5 @@ pub fn digest(parameters: &Parameters) -> String {
 
 /// Returns a checksum of the stored parameters that a guest boots with.
 pub(crate) fn plain_boot_digest(parameters: &Parameters) -> String {
-    digest_of(parameters, |name| {
-        !LEVEL_3_PARAMETERS.contains(&name) && !NO_RESTART_PARAMETERS.contains(&name)
-    })
+    digest_of(parameters, |name| !NO_RESTART_PARAMETERS.contains(&name))
 }

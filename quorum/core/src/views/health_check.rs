@@ -31,7 +31,6 @@ pub(crate) const CHECK_OPTIONS: [&str; 5] = [
 
 /// A resource's health check.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct HealthCheck {
     /// What is checked.
     pub target: Target,
@@ -100,7 +99,6 @@ pub enum Target {
 
 /// The parts of an HTTP or HTTPS URL.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct HttpTarget {
     /// Whether the scheme is `https`.
     pub uses_tls: bool,

@@ -57,7 +57,7 @@ impl Index {
     /// Returns the groups that refer to `named`.
     pub(crate) fn referrers(&self, named: &ReferenceTarget) -> impl Iterator<Item = &str> {
         let first = (named.clone(), String::new());
-        let naming = self.references.from_key(&first).map(|(entry, ())| entry);
+        let naming = self.references.range_from(&first).map(|(entry, ())| entry);
         let naming = naming.take_while(move |(one, _)| *one == first.0);
         naming.map(|(_, group)| group.as_str())
     }
@@ -109,7 +109,7 @@ impl Index {
         first: IpAddr,
     ) -> impl Iterator<Item = (IpAddr, &AddressHolder)> {
         let first = (first, AddressHolder::Node(String::new()));
-        let all = self.holders.from_key(&first);
+        let all = self.holders.range_from(&first);
         all.map(|((address, holder), ())| (*address, holder))
     }
 

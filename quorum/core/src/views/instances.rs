@@ -18,12 +18,10 @@ use std::fmt;
 use std::str::FromStr;
 
 /// The parameter that gives an OCF agent its clone number and the number of clones, as `0/3`.
-#[doc(hidden)]
 pub const CLONE_PARAMETER: &str = "/clone";
 
 /// How many instances a group has.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum Instances {
     /// One on each allowed node. Its key is the node's name, and it never moves.
     All,
@@ -56,7 +54,6 @@ impl FromStr for Instances {
 
 /// How far an instance has followed the changes of its parent.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-#[non_exhaustive]
 pub struct InstanceUpdate {
     /// When the instance copied its parent's resources. Without a copy it reads the parent's.
     pub copied: Option<Position>,
@@ -174,7 +171,7 @@ impl Group {
 
     /// Returns whether the group has instances.
     #[must_use]
-    pub fn is_parent(&self) -> bool {
+    pub(crate) fn is_parent(&self) -> bool {
         self.instances.is_some() && self.parent().is_none()
     }
 
@@ -208,7 +205,7 @@ impl Views {
     /// Returns the instances of `parent`, including those that are being deleted.
     pub fn instances_of<'a>(&'a self, parent: &str) -> impl Iterator<Item = &'a Group> + use<'a> {
         let prefix = instance_name(parent, "");
-        let following = self.groups.from_key(&prefix).map(|(_, group)| group);
+        let following = self.groups.range_from(&prefix).map(|(_, group)| group);
         following.take_while(move |group| group.name.starts_with(&prefix))
     }
 
@@ -237,7 +234,8 @@ impl Views {
     pub(crate) fn failure_halts_update(&self, group: &Group) -> bool {
         let is_waiting = |one: &Group| {
             let node = one.node().and_then(|name| self.nodes.get(name));
-            let runs = one.wanted && !one.held && node.is_some_and(|node| node.life.is_some());
+            let runs =
+                one.wanted && !one.held && node.is_some_and(|node| node.incarnation.is_some());
             runs && one.update.is_outdated
         };
         let (update, parent) = (group.update, group.parent());

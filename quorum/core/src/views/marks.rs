@@ -10,7 +10,6 @@ pub type Marks = BTreeMap<String, Mark>;
 /// A point in the history of replicated data. Every current copy contains the point that the
 /// cluster has recorded.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct Mark {
     /// Distinguishes this data from unrelated data.
     pub identity: u64,

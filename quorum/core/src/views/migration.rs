@@ -6,7 +6,6 @@ use crate::ids::Position;
 
 /// A migration that is in progress according to the log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct Migration {
     /// The position of the record that started the migration, which also identifies it.
     pub since: Position,
@@ -20,7 +19,6 @@ pub struct Migration {
 
 /// The stage of a migration.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum Stage {
     /// Both nodes check that the guest can move. Nothing has stopped.
     Check,

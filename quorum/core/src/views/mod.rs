@@ -55,7 +55,6 @@ pub(crate) mod unfenced_storage;
 pub(crate) mod watchdog;
 mod write;
 
-#[doc(hidden)]
 pub use absence::AbsenceMark;
 pub use alert::{Alert, EVENTS, is_chosen};
 pub(crate) use cache::ViewCache;
@@ -83,13 +82,11 @@ pub(crate) use objects::Object;
 pub(crate) use priorities::{Occupancy, Priorities, Totals};
 pub(crate) use profile_change::ProfileChange;
 pub use read::Broken;
-#[doc(hidden)]
 pub use read::objects_read;
 pub(crate) use recovery::{Measurement, Patience, TOLERANCE_MAX_S};
 pub(crate) use resource::without_stray_suffix;
 pub use resource::{OnFailure, Resource};
 pub use strays::StrayRule;
-#[doc(hidden)]
 pub use subsets::Subset;
 pub(crate) use write::{Edit, one_line};
 
@@ -99,8 +96,6 @@ use crate::ids::NodeNumber;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-crate::compat::aliases!(views);
-
 /// Maximum length in bytes of a node, group, resource, network or type name. Such a name fits in a
 /// host name and in a systemd unit name.
 pub const NAME_BYTES_MAX: usize = 63;
@@ -108,8 +103,6 @@ pub const NAME_BYTES_MAX: usize = 63;
 pub const NODES_MAX: usize = 64;
 /// Maximum number of groups.
 pub const GROUPS_MAX: usize = 8192;
-/// Maximum number of groups below protocol level 3.
-pub(crate) const GROUPS_MAX_BELOW_LEVEL_3: usize = 1024;
 /// Maximum number of resources per group, and of parameters per resource.
 pub const RESOURCES_MAX: usize = 64;
 /// Maximum number of networks.
@@ -117,7 +110,6 @@ pub const NETWORKS_MAX: usize = 16;
 
 /// Typed views of all cluster objects in a database. Cloning is cheap.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Views {
     /// Cluster-wide settings and state.
     pub cluster: Cluster,
@@ -132,7 +124,6 @@ pub struct Views {
     /// The user-defined resource types, by name.
     pub types: SharedMap<String, ResourceType>,
     /// The current or the last roll.
-    #[doc(hidden)]
     pub roll: Option<roll::Roll>,
     /// The invalid values in the database. An object that has an invalid value is omitted from the
     /// other fields.

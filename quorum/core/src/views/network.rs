@@ -127,7 +127,6 @@ impl FromStr for Prefix {
 
 /// A configured network.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct Network {
     /// The network's name.
     pub name: String,

@@ -9,7 +9,6 @@ use crate::level::plain_fingerprint;
 
 /// A cluster node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct Node {
     /// The node's name.
     pub name: String,
@@ -26,10 +25,8 @@ pub struct Node {
     /// Whether the paused node keeps its current groups.
     pub keeps: bool,
     /// The node's part in the current or the last roll.
-    #[doc(hidden)]
     pub turn: Option<super::roll::Turn>,
     /// The node's watchdog, if it has one.
-    #[doc(hidden)]
     pub watchdog: Option<super::watchdog::Watchdog>,
     /// Whether the node is about to leave or has left.
     pub leaving: bool,
@@ -41,13 +38,12 @@ pub struct Node {
     pub admitted: Option<Position>,
     /// The last admitted incarnation of the node's service, or `None` after the node left or was
     /// lost.
-    pub life: Option<Incarnation>,
-    /// Where the log stood when the node last joined or restarted, from level 5 on.
+    pub incarnation: Option<Incarnation>,
+    /// Where the log stood when the node last joined or restarted.
     pub(crate) joined: Option<Position>,
     /// Whether the node may use the quorum disk, and so become the owner.
     pub has_disk: bool,
     /// The mark that lets an owner do without the node's promise.
-    #[doc(hidden)]
     pub absence: Option<AbsenceMark>,
     /// The most recent times at which the node was lost, in milliseconds since 1970.
     pub losses: Vec<u64>,
@@ -57,7 +53,6 @@ pub struct Node {
     /// The capacity available to groups, if an operator has set it.
     pub size: Size,
     /// The node's power devices and fencing state.
-    #[doc(hidden)]
     pub power: super::power::Power,
 }
 
@@ -75,7 +70,7 @@ impl Node {
         let Some(number) = number.filter(|number| *number != 0) else {
             return Err(read.field_error("number", "is missing"));
         };
-        let life = read.incarnation("life")?;
+        let incarnation = read.incarnation("life")?;
         let evicted = read.flag("evicted")?;
         Ok(Some(Self {
             name: name.to_owned(),
@@ -95,7 +90,7 @@ impl Node {
             leaving: read.flag("leaving")?,
             evicted,
             admitted: read.position("admitted")?,
-            life,
+            incarnation,
             joined: read.position("joined")?,
             has_disk: read.flag_or_true("disk")?,
             absence: AbsenceMark::read(&read)?,

@@ -44,7 +44,7 @@ impl Totals {
             return Size::default();
         }
         self.0
-            .from_key(&(node.to_owned(), lowest))
+            .range_from(&(node.to_owned(), lowest))
             .take_while(|((one, _), _)| one == node)
             .fold(Size::default(), |sum, (_, size)| sum.plus(*size))
     }
@@ -226,7 +226,7 @@ impl Views {
         occupancy: Occupancy,
     ) -> impl Iterator<Item = &'a Group> + use<'a> {
         let first = (node.to_owned(), occupancy, i16::MIN, String::new());
-        let entries = self.priorities.occupants.from_key(&first);
+        let entries = self.priorities.occupants.range_from(&first);
         entries
             .take_while(move |((node, kind, ..), ())| *node == first.0 && *kind == occupancy)
             .filter_map(|((.., name), ())| self.groups.get(name))

@@ -2,7 +2,7 @@
 
 use super::read::{Broken, Reader};
 use super::{Edit, key};
-use crate::times::internal::Profile;
+use crate::times::Profile;
 
 /// One change of the profile. Changes are totally ordered, also two that got the same number on
 /// different nodes.

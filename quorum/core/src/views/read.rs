@@ -23,7 +23,6 @@ thread_local! {
 
 /// Returns how many objects this thread has read from databases. Tests use the count to measure the
 /// cost of a query.
-#[doc(hidden)]
 #[must_use]
 pub fn objects_read() -> u64 {
     OBJECTS_READ.get()

@@ -1,5 +1,5 @@
 //! The settings and records that decide how patient the cluster is with a failed group or a silent
-//! node. They all need protocol level 4.
+//! node.
 
 use super::read::{Broken, Reader};
 use super::{Group, Views};
@@ -24,12 +24,6 @@ impl Patience {
             tolerate_s: read.optional_number("tolerate_s")?,
             retry: read.has("retry").then_some(read.flag("retry")?),
         })
-    }
-
-    /// Returns the name of a setting that is set.
-    pub(crate) fn first_setting(self) -> Option<&'static str> {
-        let tolerate = self.tolerate_s.map(|_| "tolerate_s");
-        tolerate.or(self.retry.map(|_| "retry"))
     }
 
     pub(crate) fn tolerance(self) -> Option<Duration> {

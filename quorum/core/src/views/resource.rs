@@ -27,7 +27,6 @@ pub enum OnFailure {
 
 /// A resource of a group.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct Resource {
     /// The resource's name within its group.
     pub name: String,
@@ -58,7 +57,6 @@ pub struct Resource {
     /// Whether the operator has set `restarts_max`.
     pub(crate) has_own_restarts_max: bool,
     /// The health check, if the operator has set one.
-    #[doc(hidden)]
     pub check: Option<Box<HealthCheck>>,
     /// The position at which an operator cleared the failures. Earlier failures do not count.
     pub cleared: Option<Position>,
@@ -71,7 +69,7 @@ pub struct Resource {
     /// For a guest: whether its group's configured fencing method stops a hung host.
     pub(crate) is_host_fenced: bool,
     /// For a file system: whether the log records a mount.
-    pub(crate) was_mounted: bool,
+    pub was_mounted: bool,
     /// `None` if none of them is set.
     rare: Option<Box<RareFields>>,
 }
@@ -223,7 +221,6 @@ impl Resource {
     }
 
     /// Returns whether the file at `path` may appear on a node only when this resource starts.
-    #[doc(hidden)]
     #[must_use]
     pub fn may_bring_file(&self, path: &str) -> bool {
         let contains = |directory: &String| Path::new(path).starts_with(directory);
@@ -240,7 +237,7 @@ impl Resource {
     /// Returns the client-facing IP address, if this is an address resource.
     #[must_use]
     pub fn address(&self) -> Option<IpAddr> {
-        crate::kinds::internal::client_address(&self.kind, &self.parameters)
+        crate::kinds::client_address(&self.kind, &self.parameters)
     }
 
     /// The value of the `disk` parameter that selects the space after the log on the quorum disk.

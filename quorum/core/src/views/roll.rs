@@ -13,7 +13,6 @@ pub const ROOT: &str = "roll";
 
 /// The current or the last roll.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct Roll {
     /// The position of the entry that started the roll.
     pub id: Position,
@@ -29,7 +28,6 @@ pub struct Roll {
 
 /// What a roll does on each node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
-#[non_exhaustive]
 pub struct Spec {
     /// The program and its arguments; empty if the roll only reboots.
     #[n(0)]
@@ -53,7 +51,7 @@ pub struct Spec {
     #[n(6)]
     pub settle_s: u32,
     /// How long a group must run on a node that has had its turn, before the roll takes the last
-    /// other node that could run it, in seconds. It has no effect below level 4.
+    /// other node that could run it, in seconds.
     #[cbor(n(7), default)]
     pub group_settle_s: u32,
 }
@@ -183,7 +181,6 @@ pub enum Outcome {
 
 /// One node's part in a roll.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct Turn {
     /// The current stage.
     pub stage: Stage,
@@ -248,7 +245,6 @@ impl Turn {
     }
 }
 
-#[doc(hidden)]
 impl Node {
     /// Returns the node's stage in the current or the last roll.
     #[must_use]
@@ -273,12 +269,11 @@ impl Node {
 
     /// Returns whether a pause or a roll moves the node's groups away.
     #[must_use]
-    pub fn is_draining(&self) -> bool {
+    pub(crate) fn is_draining(&self) -> bool {
         self.paused && !self.keeps || self.is_rolling()
     }
 }
 
-#[doc(hidden)]
 impl Views {
     /// Returns the roll, unless it has ended.
     #[must_use]

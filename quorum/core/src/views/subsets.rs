@@ -12,7 +12,6 @@ use smol_str::SmolStr;
 
 /// A property by which groups can be looked up.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[non_exhaustive]
 pub enum Subset {
     /// The groups that the planner examines in every round.
     Watched,
@@ -137,7 +136,6 @@ impl Subsets {
     }
 }
 
-#[doc(hidden)]
 impl Views {
     /// Returns the groups that are assigned to `node`, by name.
     pub fn groups_on<'a>(
@@ -188,7 +186,7 @@ impl Views {
 
     fn select(&self, selector: Selector) -> impl Iterator<Item = &Group> + Clone {
         let first = (selector, SmolStr::default());
-        let entries = self.index.subsets.0.from_key(&first);
+        let entries = self.index.subsets.0.range_from(&first);
         entries
             .take_while(move |((selector, _), ())| *selector == first.0)
             .filter_map(|((_, name), ())| self.groups.get(name.as_str()))

@@ -50,7 +50,6 @@ impl FromStr for UnfencedStorage {
 
 impl Group {
     /// Returns the unfenced storage that the operator has declared or that resources imply.
-    #[doc(hidden)]
     #[must_use]
     pub fn unfenced_storage(&self) -> Vec<UnfencedStorage> {
         let resources = self.resources.values();
@@ -62,9 +61,8 @@ impl Group {
     }
 
     /// Returns whether one of the group's resources implies `storage`, by mounting it for example.
-    #[doc(hidden)]
     #[must_use]
-    pub fn implies_storage(&self, storage: &UnfencedStorage) -> bool {
+    pub(crate) fn implies_storage(&self, storage: &UnfencedStorage) -> bool {
         let mut resources = self.resources.values();
         resources.any(|resource| self.unfenced_storage_of(resource).as_ref() == Some(storage))
     }

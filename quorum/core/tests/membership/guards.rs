@@ -9,7 +9,7 @@ use std::path::Path;
 
 const GUARD_SCRIPTS: &[(Guard, &str)] = &[
     (
-        Guard::GrantNamesLife,
+        Guard::GrantNamesIncarnation,
         "a_grant_to_a_former_life_is_worth_nothing",
     ),
     (
@@ -65,7 +65,7 @@ const GUARD_SCRIPTS: &[(Guard, &str)] = &[
         "orders_wait_until_an_earlier_owner_has_surely_stopped",
     ),
     (
-        Guard::LeavingNamesLife,
+        Guard::LeavingNamesIncarnation,
         "a_late_farewell_ends_nothing_of_the_next_life",
     ),
     (
@@ -102,7 +102,7 @@ const GUARD_SCRIPTS: &[(Guard, &str)] = &[
         "promises_give_no_time_while_the_disk_may_forget_an_eviction",
     ),
     (
-        Guard::PromiseNamesLife,
+        Guard::PromiseNamesIncarnation,
         "a_promise_to_a_former_life_is_worth_nothing",
     ),
     (

@@ -7,8 +7,8 @@ use super::world::{Arbiter, RecordKind, World};
 use quorum_core::arbitration::Mode;
 use quorum_core::membership::{Guard, Guards};
 use quorum_core::times::{ClusterTimes, Profile};
-use quorum_sim::clock::Clock;
-use quorum_sim::rng::Rng;
+use quorum_disk_sim::clock::Clock;
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 /// Maximum clock drift. It far exceeds that of real clocks, so that it is visible at millisecond

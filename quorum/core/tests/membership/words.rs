@@ -13,12 +13,10 @@ pub(crate) fn describe_event(event: &MembershipEvent) -> String {
                 Suspicion::Parked => "it has parked",
                 Suspicion::DiskSilent => "the disk is silent",
                 Suspicion::CannotWrite => "it cannot write",
-                _ => "?",
             };
             format!("suspects {owner}: {why}")
         }
         MembershipEvent::Lost { node } => format!("lost {}", node.0),
         MembershipEvent::Joined { node } => format!("joined: {}", node.0),
-        other => format!("{other:?}"),
     }
 }

@@ -22,8 +22,8 @@ use quorum_core::membership::{
     Datagram, DiskStatusUpdate, Guards, Membership, NodeStanding, Output,
 };
 use quorum_core::times::ClusterTimes;
-use quorum_sim::clock::Clock;
-use quorum_sim::rng::Rng;
+use quorum_disk_sim::clock::Clock;
+use quorum_disk_sim::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -264,10 +264,10 @@ impl World {
         let (times, guards) = (self.times, self.guards);
         if let Some(host) = self.hosts.get_mut(&number) {
             host.incarnations += 1;
-            let life = Incarnation(u64::from(number) << 32 | host.incarnations);
+            let incarnation = Incarnation(u64::from(number) << 32 | host.incarnations);
             let cluster = ClusterId([7; 16]);
-            let mut service =
-                Membership::new(cluster, NodeNumber(number), life, times, now).with_guards(guards);
+            let mut service = Membership::new(cluster, NodeNumber(number), incarnation, times, now)
+                .with_guards(guards);
             service.set_nodes(now, &nodes);
             service.applied(now, position.unwrap_or(Position::START));
             host.service = Some(service);
@@ -582,11 +582,11 @@ impl World {
                 ..OwnerState::default()
             };
         }
-        let news = DiskStatusUpdate::Held {
+        let update = DiskStatusUpdate::Held {
             earlier_until,
             after_mark,
             proof: now,
         };
-        self.with_membership(number, |service, now| service.on_disk_update(now, news));
+        self.with_membership(number, |service, now| service.on_disk_update(now, update));
     }
 }

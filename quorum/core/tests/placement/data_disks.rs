@@ -12,7 +12,7 @@
 
 use super::world::World;
 use quorum_core::Instant;
-use quorum_core::resource::internal::{
+use quorum_core::data_disks::{
     Chore, Disk, HeldDisk, Holdings, NodeId, Reach, Record, Resolution, Source, Traits, Update,
     chores, problems, records, sources_of, warnings,
 };

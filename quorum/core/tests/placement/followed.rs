@@ -13,10 +13,10 @@
 
 use super::world::World;
 use quorum_core::Instant;
+use quorum_core::followed::{Action, Reading, Request, Tracker, Update};
 use quorum_core::node::Answer;
-use quorum_core::resource::internal::followed::{Action, Reading, Request, Tracker, Update};
 use quorum_core::resource::{
-    Assigned, Checks, LocalAssignments, News, Order, Restart, Runner, Spec, Unit,
+    Assigned, Checks, LocalAssignments, Order, ResourceUpdate, Restart, Runner, Spec, Unit,
 };
 use quorum_core::views::Resource;
 use quorum_sim::typed::{Words, format_refusal};
@@ -52,8 +52,8 @@ impl Host {
             "unrelated" => self.reply(Reading::Unrelated)?,
             "restart" => *self = Self::new(),
             "crash" => {
-                let news = News::Failed(unit_of(world, "web")?, "crashed".into());
-                self.runner.on_monitor_event(now, news);
+                let incoming = ResourceUpdate::Failed(unit_of(world, "web")?, "crashed".into());
+                self.runner.on_monitor_event(now, incoming);
             }
             "deliver" => {
                 for (unit, request, update) in std::mem::take(&mut self.requests) {
@@ -91,10 +91,12 @@ impl Host {
         loop {
             while let Some(order) = self.runner.poll_output() {
                 if let Order::Start(unit, _) = order {
-                    self.runner.on_monitor_event(now, News::Online(unit));
+                    self.runner
+                        .on_monitor_event(now, ResourceUpdate::Online(unit));
                 } else if let Order::Stop(unit, _) = order {
                     lines.push(format!("stop {}", unit.resource));
-                    self.runner.on_monitor_event(now, News::Offline(unit));
+                    self.runner
+                        .on_monitor_event(now, ResourceUpdate::Offline(unit));
                 }
             }
             if !self.tracker.poll(now, &world.database, &mut self.runner) {
@@ -132,7 +134,7 @@ fn unit_of(world: &World, name: &str) -> Result<Unit, String> {
 
 fn ask(world: &mut World, unit: &Unit, update: Update) -> (Answer, String) {
     let (line, position) = (update.describe(unit), world.next_position());
-    let verb = update.into_verb(world.database.views(), unit);
+    let verb = update.into_verb(unit);
     match world.ask(&verb.into()) {
         Ok(effects) => {
             let changed = !effects.is_empty();

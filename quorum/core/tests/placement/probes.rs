@@ -1,10 +1,11 @@
 //! Runs the nodes' trackers of references for the command `probe` in scripts.
 
 use super::world::World;
+use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
-use quorum_core::node::NodeState;
-use quorum_core::reach::{ROUND_INTERVAL, Tracker, observe};
-use quorum_core::{Instant, SharedMap};
+use quorum_core::node::NodeReport;
+use quorum_core::placement::Faults;
+use quorum_core::reach::{ROUND_INTERVAL, Tracker, add_unanswered};
 use quorum_sim::typed::{Words, span};
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use std::collections::BTreeMap;
 pub(crate) struct Probes {
     now: Instant,
     trackers: BTreeMap<NodeNumber, Tracker>,
-    states: BTreeMap<NodeNumber, NodeState>,
+    states: BTreeMap<NodeNumber, NodeReport>,
 }
 
 impl World {
@@ -38,7 +39,7 @@ impl World {
                 .values()
                 .filter(|node| !is_listed("stalled", &node.name))
             {
-                let Some(life) = self.seen.nodes[&node.name].life else {
+                let Some(incarnation) = self.seen.nodes[&node.name].incarnation else {
                     continue;
                 };
                 let tracker = trackers.entry(node.number).or_default();
@@ -49,22 +50,16 @@ impl World {
                         Ok(!is_listed(&network.name, &node.name)),
                     );
                 }
-                let state = NodeState {
-                    life,
-                    number,
-                    groups: SharedMap::default(),
-                    has_freezer: true,
-                    networks: tracker.entries().collect(),
-                    size: None,
-                };
+                let mut state = NodeReport::new(incarnation, number);
+                state.findings.references = tracker.reports();
                 states.insert(node.number, state);
             }
         }
         self.seen
             .nodes
             .values_mut()
-            .for_each(|node| node.faults.clear());
-        observe(views, states, &mut self.seen);
+            .for_each(|node| node.faults = Faults::default());
+        add_unanswered(views, states, &mut self.seen, &|_| None);
         Ok(())
     }
 }

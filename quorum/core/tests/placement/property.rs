@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
 use quorum_core::change::{Change, NewResource, Setting, Verb};
 use quorum_core::database::Database;
-use quorum_core::placement::{Guard, Guards, plan};
+use quorum_core::placement::{Guard, Guards};
 use quorum_core::views::{Group, Views};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -189,9 +189,9 @@ fn run_round(world: &mut World) -> Result<(), TestCaseError> {
     let before = world.clone();
     let elsewhere = Database::from_bytes(&world.database.to_bytes()).expect("a copy");
     let orders = world.plan();
-    let same = plan(
+    let same = before.seen.plan(
+        Guards::ALL_ON,
         &elsewhere,
-        &before.seen,
         before.next_position(),
         before.clock,
     );

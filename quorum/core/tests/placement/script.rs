@@ -12,10 +12,10 @@
 //! breaks G N WHY                 G fails whenever it starts on N
 //! brief G N WHY                  G starts on N and fails at the next `obey`
 //! unable G N WHY | able G N      N reports that it cannot run G, or can again
+//! gap N KIND NAME WHY | no-gap … N reports a missing `mount` or an `unchecked-group`, or no longer
 //! unplug N NET WHY | plug N NET  N becomes unreachable or reachable on NET
 //! probe D [NET=N,N…]…            all probe the references for D; the listed nodes get no replies
 //! power-fault N M K              N reports that the Kth power device of M fails its check
-//! earlier N                      N runs a version without support for guests
 //! cold yes|no                    whether the whole cluster has just started
 //! owner N                        N becomes the owner of the quorum disk
 //! disk                           performs a pending hand-over of the disk, if allowed
@@ -35,7 +35,8 @@ use super::followed::Host;
 use super::world::World;
 use goldenscript::{Command, Context};
 use quorum_core::change::{Change, Verb};
-use quorum_core::placement::{Gap, Guards, WhatIf, forecast, quarantined_nodes};
+use quorum_core::placement::Votes;
+use quorum_core::placement::{Gap, Guards, WhatIf};
 use quorum_sim::typed::{self, Words, effect, format_order, format_refusal, span, verb};
 use std::error::Error;
 use std::fmt::Write as _;
@@ -120,20 +121,17 @@ impl Script {
             "unplug" => {
                 let node = world.seen.nodes.entry(node()?.to_owned()).or_default();
                 let (network, why) = (words.at(1)?.to_owned(), words.at(2)?.to_owned());
-                node.faults.insert(network, why);
+                node.faults.networks.insert(network, why);
             }
             "plug" => {
                 let node = world.seen.nodes.entry(node()?.to_owned()).or_default();
-                node.faults.remove(words.at(1)?);
+                node.faults.networks.remove(words.at(1)?);
             }
+            "gap" | "no-gap" => self.report_gap(words)?,
             "data" => return super::data_disks::run(world, words),
             "files" => return self.1.run(world, words),
             "probe" => world.probe(words)?,
             "power-fault" => self.report_power_fault(words)?,
-            "earlier" => {
-                let node = world.seen.nodes.entry(node()?.to_owned()).or_default();
-                node.predates_guests = true;
-            }
             "cold" => world.seen.cold = words.at(0)? == "yes",
             "owner" => world.make_owner(words.at(0)?),
             "disk" => {
@@ -155,7 +153,7 @@ impl Script {
             }
             "show" => return Ok(self.describe_world()),
             "avoided" => {
-                let avoided = quarantined_nodes(&world.database, &world.seen, world.clock);
+                let avoided = world.seen.quarantined_nodes(&world.database, world.clock);
                 return Ok(avoided.join(" "));
             }
             "what-if" => return self.what_if(words),
@@ -164,14 +162,29 @@ impl Script {
         Ok(String::new())
     }
 
+    /// Adds a gap to a node's report, or removes it if no reason is given.
+    fn report_gap(&mut self, words: &Words) -> Result<(), String> {
+        let gap = match words.at(1)? {
+            "mount" => Gap::Mount(words.at(2)?.into()),
+            "unchecked-group" => Gap::UncheckedGroup(words.at(2)?.into()),
+            other => return Err(format!("unknown gap {other}")),
+        };
+        let node = self.0.seen.nodes.entry(words.at(0)?.into()).or_default();
+        match words.at(3) {
+            Ok(why) => node.faults.gaps.insert(gap, why.into()),
+            Err(_) => node.faults.gaps.remove(&gap),
+        };
+        Ok(())
+    }
+
     fn report_power_fault(&mut self, words: &Words) -> Result<(), String> {
         let node = self.0.database.views().nodes.get(words.at(1)?);
         let methods = &node.ok_or("which node?")?.power.methods;
         let number: usize = words.at(2)?.parse().map_err(|_| "which device?")?;
         let device = methods.iter().flat_map(|one| &one.devices).nth(number - 1);
-        let (key, _) = Gap::PowerDevice(device.ok_or("which device?")?.id()).entry(String::new());
+        let gap = Gap::PowerDevice(device.ok_or("which device?")?.id());
         let reporter = self.0.seen.nodes.entry(words.at(0)?.into()).or_default();
-        reporter.faults.insert(key, "timed out".into());
+        reporter.faults.gaps.insert(gap, "timed out".into());
         Ok(())
     }
 
@@ -254,7 +267,9 @@ impl Script {
             "disk" => WhatIf::DiskFails,
             node => WhatIf::NodeFails(node.into()),
         };
-        let forecast = forecast(&world.database, &world.seen, world.clock, &what);
+        let forecast = world
+            .seen
+            .forecast(&Votes::default(), &world.database, world.clock, &what);
         let mut text: String = forecast.orders.iter().map(format_order).collect();
         for fate in forecast.fates {
             let to = fate.to.or(fate.why).unwrap_or_default();

@@ -5,12 +5,10 @@
 //! on two nodes. Starting a group that still runs elsewhere adds a line to `violations`.
 
 use quorum_core::change::{Change, Verb};
+use quorum_core::data_disks::Outages;
 use quorum_core::database::{Database, Effect, Refusal, Transaction, TransactionPayload};
 use quorum_core::ids::{ClusterId, Incarnation, NodeNumber, Position};
-use quorum_core::placement::{
-    Clock, Guards, ObservedFailure, ObservedNode, Order, Seen, next_disk_owner_with, plan_with,
-};
-use quorum_core::resource::internal::Outages;
+use quorum_core::placement::{Clock, Facts, Guards, NodeFacts, ObservedFailure, Order};
 use quorum_core::views::Views;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +16,7 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub(crate) struct World {
     pub(crate) database: Database,
-    pub(crate) seen: Seen,
+    pub(crate) seen: Facts,
     pub(crate) clock: Clock,
     pub(crate) guards: Guards,
     /// The assignment of each running group, by node and group.
@@ -42,7 +40,7 @@ impl World {
     pub(crate) fn new(guards: Guards) -> Self {
         Self {
             database: Database::new(),
-            seen: Seen::default(),
+            seen: Facts::default(),
             clock: Clock {
                 wall_ms: 1_800_000_000_000,
                 minute: 12 * 60,
@@ -116,10 +114,9 @@ impl World {
 
     /// Runs one round of the planner.
     pub(crate) fn plan(&mut self) -> Vec<Order> {
-        let orders = plan_with(
+        let orders = self.seen.plan(
             self.guards,
             &self.database,
-            &self.seen,
             self.next_position(),
             self.clock,
         );
@@ -132,12 +129,9 @@ impl World {
     /// Performs a pending hand-over of the disk. The owner keeps the disk if the target cannot take
     /// it.
     pub(crate) fn hand_over(&mut self) -> Option<String> {
-        let to = next_disk_owner_with(
-            self.guards,
-            &self.database,
-            &self.seen,
-            self.next_position(),
-        )?;
+        let to = self
+            .seen
+            .next_disk_owner(self.guards, &self.database, self.next_position())?;
         let taken = if self.diskless.contains(&to) {
             self.seen.owner.clone()
         } else {
@@ -268,13 +262,13 @@ impl World {
     pub(crate) fn start_service(&mut self, node: &str) {
         let over = self.seen.is_certainly_stopped(node);
         if over || !self.incarnations.contains_key(node) {
-            let life = Incarnation(self.database.position().place);
-            self.incarnations.insert(node.to_owned(), life);
+            let incarnation = Incarnation(self.database.position().place);
+            self.incarnations.insert(node.to_owned(), incarnation);
         }
-        let seen = ObservedNode {
-            life: self.incarnations.get(node).copied(),
+        let seen = NodeFacts {
+            incarnation: self.incarnations.get(node).copied(),
             member: true,
-            ..ObservedNode::default()
+            ..NodeFacts::default()
         };
         self.seen.nodes.insert(node.to_owned(), seen);
         if over {
@@ -287,7 +281,7 @@ impl World {
     pub(crate) fn disconnect_node(&mut self, node: &str) {
         let seen = self.seen.nodes.entry(node.to_owned()).or_default();
         seen.member = false;
-        seen.life = None;
+        seen.incarnation = None;
     }
 
     /// Expires an unreachable node's leases, so that its monitors stop all its groups.

@@ -8,10 +8,9 @@ mod steps;
 use goldenscript::{Command, Context};
 use quorum_core::Instant;
 use quorum_core::ids::Position;
-use quorum_core::resource::internal::set_holds_quorum_disk;
 use quorum_core::resource::{
-    Assigned, Checks, Found, LocalAssignments, News, Order, Restart, Runner, Spec, State,
-    Undrained, Unit,
+    Assigned, CachedWrites, Checks, Found, LocalAssignments, Order, ResourceUpdate, Restart,
+    Runner, Spec, State, Unit,
 };
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -174,7 +173,7 @@ impl Harness {
             Ok((group.into(), stage.assignment(group, command)?))
         };
         let why = |key| String::from(keyword_argument(command, key).unwrap_or("no reason"));
-        let news = match command.name.as_str() {
+        let update = match command.name.as_str() {
             "lease" => {
                 let ends = words(command).map(|word| Ok(at(word.parse()?)));
                 let ends: Vec<Instant> = ends.collect::<Outcome<_>>()?;
@@ -220,21 +219,21 @@ impl Harness {
                 self.now = at(first_argument(command)?.parse()?);
                 return Ok(());
             }
-            "online" => News::Online(self.parse_unit(command)?),
-            "offline" => News::Offline(self.parse_unit(command)?),
-            "cleared" => News::Cleared(self.parse_unit(command)?),
-            "failed" => News::Failed(self.parse_unit(command)?, why("why")),
-            "failing" => News::Failing(self.parse_unit(command)?, why("why")),
-            "unfit" => News::Unfit(self.parse_unit(command)?, why("why")),
-            "says" => News::Says(self.parse_unit(command)?, why("text")),
-            "silent" => News::Silent(self.parse_unit(command)?, why("left")),
-            "frozen" => group(self).map(|(g, a)| News::Frozen(g, a))?,
-            "thawed" => group(self).map(|(g, a)| News::Thawed(g, a))?,
-            "ending" => group(self).map(|(g, a)| News::Ending(g, a))?,
-            "ended" => group(self).map(|(g, a)| News::Ended(g, a))?,
+            "online" => ResourceUpdate::Online(self.parse_unit(command)?),
+            "offline" => ResourceUpdate::Offline(self.parse_unit(command)?),
+            "cleared" => ResourceUpdate::Cleared(self.parse_unit(command)?),
+            "failed" => ResourceUpdate::Failed(self.parse_unit(command)?, why("why")),
+            "failing" => ResourceUpdate::Failing(self.parse_unit(command)?, why("why")),
+            "unfit" => ResourceUpdate::Unfit(self.parse_unit(command)?, why("why")),
+            "says" => ResourceUpdate::Says(self.parse_unit(command)?, why("text")),
+            "silent" => ResourceUpdate::Silent(self.parse_unit(command)?, why("left")),
+            "frozen" => group(self).map(|(g, a)| ResourceUpdate::Frozen(g, a))?,
+            "thawed" => group(self).map(|(g, a)| ResourceUpdate::Thawed(g, a))?,
+            "ending" => group(self).map(|(g, a)| ResourceUpdate::Ending(g, a))?,
+            "ended" => group(self).map(|(g, a)| ResourceUpdate::Ended(g, a))?,
             other => return Err(format!("what is {other}?").into()),
         };
-        self.runner.on_monitor_event(now, news);
+        self.runner.on_monitor_event(now, update);
         Ok(())
     }
 }
@@ -317,7 +316,7 @@ impl goldenscript::Runner for Harness {
                     if let Some(lacks) = report.lacks {
                         write!(text, "; lacks {lacks}")?;
                     }
-                    for (name, status_text) in report.said {
+                    for (name, status_text) in report.remarks {
                         write!(text, "; {name} says: {status_text}")?;
                     }
                     writeln!(text)?;
@@ -330,20 +329,21 @@ impl goldenscript::Runner for Harness {
                 writeln!(text, "{access:?}")?;
             }
             "undrained" | "drained" => {
-                let state = (command.name == "undrained").then(|| Undrained {
+                let state = (command.name == "undrained").then(|| CachedWrites {
                     is_held_back: words(command).any(|word| word == "held-back"),
                     problem: keyword_argument(command, "problem").map(Into::into),
+                    is_gate_closed: false,
                 });
                 self.runner
-                    .set_undrained(self.now, first_argument(command)?, state);
+                    .set_cached_writes(self.now, first_argument(command)?, state);
             }
             "overdue-teardowns" => {
                 let groups = words(command).map(Into::into).collect();
-                quorum_core::resource::internal::set_overdue_teardowns(&mut self.runner, groups);
+                self.runner.set_overdue_teardowns(groups);
             }
             "holds-disk" | "lost-disk" => {
                 let holds = command.name == "holds-disk";
-                set_holds_quorum_disk(&mut self.runner, self.now, holds);
+                self.runner.set_holds_quorum_disk(self.now, holds);
             }
             "writes-lost" => {
                 self.runner.on_writes_lost(first_argument(command)?);

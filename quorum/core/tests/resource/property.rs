@@ -11,7 +11,7 @@ use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
 use quorum_core::Instant;
 use quorum_core::ids::Position;
 use quorum_core::resource::{
-    Assigned, Found, GroupStage, LocalAssignments, News, Order, Runner, Spec, State, Unit,
+    Assigned, Found, GroupStage, LocalAssignments, Order, ResourceUpdate, Runner, Spec, State, Unit,
 };
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -113,7 +113,7 @@ struct World {
     wanted: BTreeMap<String, Spec>,
     listed: BTreeMap<String, bool>,
     orders: VecDeque<Order>,
-    news: VecDeque<News>,
+    update: VecDeque<ResourceUpdate>,
     instances: BTreeMap<String, Instance>,
 }
 
@@ -135,7 +135,7 @@ impl World {
             wanted: NAMES.map(spec).into(),
             listed: NAMES.map(|name| (name.to_owned(), true)).into(),
             orders: VecDeque::new(),
-            news: VecDeque::new(),
+            update: VecDeque::new(),
             instances: BTreeMap::new(),
         };
         super::make_unfenced(world.spec("disk"));
@@ -196,8 +196,8 @@ impl World {
                 RequestedAction::Run => {
                     instance.frozen = true;
                     let unit = &instance.unit;
-                    let news = News::Frozen(unit.group.clone(), unit.assignment);
-                    self.news.push_back(news);
+                    let update = ResourceUpdate::Frozen(unit.group.clone(), unit.assignment);
+                    self.update.push_back(update);
                 }
                 RequestedAction::Stop => self.remove_instance(name),
                 RequestedAction::Fail | RequestedAction::End => {}
@@ -212,7 +212,7 @@ impl World {
             Order::Stop(unit, _) => {
                 let instance = self.instances.get_mut(&unit.resource);
                 let Some(instance) = instance.filter(|instance| instance.unit == unit) else {
-                    self.news.push_back(News::Offline(unit));
+                    self.update.push_back(ResourceUpdate::Offline(unit));
                     return Ok(());
                 };
                 instance.asked = RequestedAction::Stop;
@@ -233,10 +233,10 @@ impl World {
                     for instance in frozen {
                         instance.frozen = !self.leased;
                     }
-                    self.news.push_back(if self.leased {
-                        News::Thawed(group, assignment)
+                    self.update.push_back(if self.leased {
+                        ResourceUpdate::Thawed(group, assignment)
                     } else {
-                        News::Frozen(group, assignment)
+                        ResourceUpdate::Frozen(group, assignment)
                     });
                 }
             }
@@ -255,9 +255,11 @@ impl World {
                     (instance.asked, instance.frozen) = (RequestedAction::End, false);
                 }
                 if !is_there {
-                    self.news.push_back(News::Ended(group, assignment));
+                    self.update
+                        .push_back(ResourceUpdate::Ended(group, assignment));
                 } else if is_still {
-                    self.news.push_back(News::Ending(group, assignment));
+                    self.update
+                        .push_back(ResourceUpdate::Ending(group, assignment));
                 }
             }
         }
@@ -283,7 +285,8 @@ impl World {
             };
             self.instances.insert(unit.resource, instance);
         } else {
-            self.news.push_back(News::Failed(unit, "no lease".into()));
+            self.update
+                .push_back(ResourceUpdate::Failed(unit, "no lease".into()));
         }
         Ok(())
     }
@@ -295,19 +298,21 @@ impl World {
         };
         let (group, assignment) = (instance.unit.group.clone(), instance.unit.assignment);
         let is_last = self.instances.is_empty();
-        let news = match instance.asked {
-            RequestedAction::Run => News::Failed(instance.unit, "it was killed".into()),
-            RequestedAction::Fail => News::Cleared(instance.unit),
-            RequestedAction::Stop => News::Offline(instance.unit),
-            RequestedAction::End if is_last => News::Ended(group.clone(), assignment),
+        let update = match instance.asked {
+            RequestedAction::Run => ResourceUpdate::Failed(instance.unit, "it was killed".into()),
+            RequestedAction::Fail => ResourceUpdate::Cleared(instance.unit),
+            RequestedAction::Stop => ResourceUpdate::Offline(instance.unit),
+            RequestedAction::End if is_last => ResourceUpdate::Ended(group.clone(), assignment),
             RequestedAction::End => return,
         };
-        self.news.push_back(news);
+        self.update.push_back(update);
         if instance.frozen && !self.instances.values().any(|instance| instance.frozen) {
-            self.news.push_back(News::Thawed(group.clone(), assignment));
+            self.update
+                .push_back(ResourceUpdate::Thawed(group.clone(), assignment));
         }
         if instance.left && is_last {
-            self.news.push_back(News::Ended(group, assignment));
+            self.update
+                .push_back(ResourceUpdate::Ended(group, assignment));
         }
     }
 
@@ -322,7 +327,8 @@ impl World {
         match instance.phase {
             Phase::Starting => {
                 instance.phase = Phase::Online;
-                self.news.push_back(News::Online(instance.unit.clone()));
+                self.update
+                    .push_back(ResourceUpdate::Online(instance.unit.clone()));
             }
             Phase::Online => {}
             Phase::Stopping | Phase::Dead => self.remove_instance(name),
@@ -338,8 +344,8 @@ impl World {
         };
         if leaves {
             (instance.asked, instance.phase) = (RequestedAction::Fail, Phase::Dead);
-            let news = News::Failing(instance.unit.clone(), "exit 1".into());
-            self.news.push_back(news);
+            let update = ResourceUpdate::Failing(instance.unit.clone(), "exit 1".into());
+            self.update.push_back(update);
         } else {
             self.remove_instance(name);
         }
@@ -355,15 +361,15 @@ impl World {
         };
         if let Some(instance) = instance.filter(may) {
             (instance.phase, instance.left) = (Phase::Dead, true);
-            let news = News::Silent(instance.unit.clone(), "it hangs".into());
-            self.news.push_back(news);
+            let update = ResourceUpdate::Silent(instance.unit.clone(), "it hangs".into());
+            self.update.push_back(update);
         }
     }
 
     /// Restarts the service. Running resources continue, but orders and updates in flight are lost.
     fn restart_service(&mut self) {
         self.orders.clear();
-        self.news.clear();
+        self.update.clear();
         let mut found = Vec::new();
         for instance in self.instances.values_mut() {
             if instance.asked == RequestedAction::End {
@@ -402,8 +408,8 @@ impl World {
                 }
             }
             Step::DeliverUpdate => {
-                if let Some(news) = self.news.pop_front() {
-                    self.runner.on_monitor_event(self.now, news);
+                if let Some(update) = self.update.pop_front() {
+                    self.runner.on_monitor_event(self.now, update);
                 }
             }
             Step::Advance(name) => self.advance_instance(NAMES[*name]),
@@ -499,14 +505,14 @@ impl World {
         self.clear(&NAMES);
         self.apply_step(&Step::LastMonitorReports)?;
         for _ in 0..100 {
-            while !self.orders.is_empty() || !self.news.is_empty() {
+            while !self.orders.is_empty() || !self.update.is_empty() {
                 self.apply_step(&Step::DeliverOrder)?;
                 self.apply_step(&Step::DeliverUpdate)?;
             }
             for name in 0..NAMES.len() {
                 self.apply_step(&Step::Advance(name))?;
             }
-            if self.orders.is_empty() && self.news.is_empty() {
+            if self.orders.is_empty() && self.update.is_empty() {
                 return Ok(());
             }
         }

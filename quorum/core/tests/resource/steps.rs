@@ -11,7 +11,7 @@
 
 use super::{Harness, Outcome, describe_order, first_argument, words};
 use goldenscript::{Command, Context};
-use quorum_core::resource::internal::{StepAnswer, StepId, StepOutput, Stepping};
+use quorum_core::resource::{StepAnswer, StepId, StepOutput, Stepping};
 use std::fmt::Write as _;
 use std::path::Path;
 

@@ -7,7 +7,7 @@ use quorum_core::database::{Database, Effect, Key, Transaction, TransactionPaylo
 use quorum_core::disks::selection::{Disks, Input, NodeView, Output};
 use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
 use quorum_core::membership::Role;
-use quorum_core::placement::Seen;
+use quorum_core::placement::Facts;
 use quorum_core::views::{Cluster, DiskPlace};
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ fn effects_of(database: &Database, verb: Verb) -> Vec<Effect> {
         place: database.position().place + 1,
     };
     let change = Change::from(verb);
-    let effects = change.validate(database, &Seen::default(), position);
+    let effects = change.validate(database, &Facts::default(), position);
     effects.expect("nothing is against it")
 }
 
@@ -84,7 +84,7 @@ impl Host {
             at: self.at,
             role: self.role,
             acts: self.acts,
-            copy: &self.replica,
+            replica: &self.replica,
             cluster: &cluster,
         };
         act(&mut self.disks, &sight)
@@ -219,7 +219,7 @@ fn challenge_started_before_the_mark_is_restarted() {
     host.contend_for_new_disk();
     let outputs = host.commit_mark();
     assert!(outputs.contains(&Output::LeaveNext), "{outputs:?}");
-    assert!(outputs.contains(&Output::TellLost), "{outputs:?}");
+    assert!(outputs.contains(&Output::ReportLost), "{outputs:?}");
     host.role = Role::Orphan;
     assert!(
         host.handle(Input::Tick)
@@ -273,7 +273,7 @@ fn disk_without_a_cluster_log_is_not_owned_or_saved_in_the_seat() {
     // Another node has since written the log to the new disk.
     assert_eq!(host.handle(Input::Held), [Output::ClaimLog]);
     let outputs = host.handle(log_opened_input("new", &sound));
-    assert_eq!(outputs, [Output::KeepSeat, Output::TellHeld]);
+    assert_eq!(outputs, [Output::KeepSeat, Output::ReportHeld]);
 }
 
 #[test]
@@ -324,5 +324,5 @@ fn retaken_disk_proves_nothing_while_the_mark_is_in_doubt() {
     };
     host.handle(ended);
     let outputs = host.handle(Input::Held);
-    assert!(!outputs.contains(&Output::TellHeld), "{outputs:?}");
+    assert!(!outputs.contains(&Output::ReportHeld), "{outputs:?}");
 }

@@ -82,7 +82,7 @@ impl World {
                 Output::Take => self.is_held = true,
                 Output::GiveBack => self.is_held = false,
                 Output::Go => self.has_switched = true,
-                Output::Announce | Output::Mark | _ => {}
+                Output::Announce | Output::Mark => {}
             }
         }
     }

@@ -46,11 +46,11 @@ fn latest_recovery_wins_despite_an_old_replica_and_a_slow_clock() {
         position: Position::START,
         ..moved
     };
-    let copy = database_at(20, before);
-    let values = copy.below("");
+    let replica = database_at(20, before);
+    let values = replica.below("");
     let values = values.map(|(key, value)| Effect::Set(key.clone(), value.clone()));
     let disk = DiskPlace::new("new".into(), "/dev/new".into(), None);
-    let begun = history(&copy, values.collect(), NodeNumber(1), &disk, 1000);
+    let begun = history(&replica, values.collect(), NodeNumber(1), &disk, 1000);
     let mut log = Database::new();
     for transaction in &begun {
         log.follow(transaction).expect("each follows the last one");
@@ -68,10 +68,10 @@ fn a_node_that_was_just_admitted_may_own_the_log_that_it_recovers() {
         set("nodes/b/number", Value::Number(2)),
         set("nodes/b/admitted", Value::Text("19.5".into())),
     ];
-    let copy = database_at(20, DiskSince::default()).with(&values);
+    let replica = database_at(20, DiskSince::default()).with(&values);
     let disk = DiskPlace::new("new".into(), "/dev/new".into(), None);
     let mut log = Database::new();
-    for transaction in &history(&copy, values, NodeNumber(1), &disk, 1000) {
+    for transaction in &history(&replica, values, NodeNumber(1), &disk, 1000) {
         log.follow(transaction).expect("each follows the last one");
     }
     assert_eq!(log.get("nodes/a/number"), Some(&Value::Number(1)));

@@ -88,9 +88,9 @@ impl Checker {
     }
 
     /// Records that the cluster continues from a replica that was ahead of the log.
-    pub(crate) fn on_continued_from_replica(&mut self, copy: Database) {
-        self.digests.insert(copy.position(), copy.digest());
-        self.truth = copy;
+    pub(crate) fn on_continued_from_replica(&mut self, replica: Database) {
+        self.digests.insert(replica.position(), replica.digest());
+        self.truth = replica;
     }
 
     /// Forgets the node's position, which allows its replica to move backwards.
@@ -152,8 +152,8 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
     }
     world.checker.check_replies_are_logged()?;
     for (number, node) in &world.nodes {
-        let (name, copy) = (super::words::node_letter(*number), node.copy());
-        let (position, digest) = (copy.position(), copy.database().digest());
+        let (name, replica) = (super::words::node_letter(*number), node.replica());
+        let (position, digest) = (replica.position(), replica.database().digest());
         let checker = &mut world.checker;
         let was_lost = checker.lost.contains(&(position, digest));
         let known = position == Position::START || checker.digests.get(&position) == Some(&digest);

@@ -4,13 +4,11 @@
 //! Never regenerate an image. When a format changes, add a new one.
 
 use quorum_core::change::Change;
+use quorum_core::data_disks::{Disk, HeldDisk, Holdings, NodeId, Reach, Source, Traits, Update};
 use quorum_core::database::{Database, Effect, Transaction, TransactionPayload, Value};
 use quorum_core::ids::{Epoch, NodeNumber, Position};
 use quorum_core::node::Message;
-use quorum_core::placement::Seen;
-use quorum_core::resource::internal::{
-    Disk, HeldDisk, Holdings, NodeId, Reach, Source, Traits, Update,
-};
+use quorum_core::placement::Facts;
 use quorum_core::update::{Bytes, DatabaseReplica, Record, ReplicationMessage, Snapshot};
 use std::path::Path;
 use std::sync::Arc;
@@ -74,11 +72,11 @@ fn records() -> Vec<Record> {
 }
 
 fn sample_replica() -> DatabaseReplica {
-    let mut copy = DatabaseReplica::new(Database::new());
+    let mut replica = DatabaseReplica::new(Database::new());
     for record in records() {
-        copy.follow(record).expect("it is the next one");
+        replica.follow(record).expect("it is the next one");
     }
-    copy
+    replica
 }
 
 #[test]
@@ -124,7 +122,7 @@ fn version_1_replication_messages_decode() {
 fn a_snapshot_in_parts_has_the_same_encoding_and_shares_its_database() {
     for length in [0, 23, 24, 255, 256, 65_535, 65_536] {
         let database = Arc::new(vec![7; length]);
-        let message = Message::Parcel(ReplicationMessage::Snapshot(Snapshot {
+        let message = Message::Replication(ReplicationMessage::Snapshot(Snapshot {
             number: length as u64,
             database: Bytes(Arc::clone(&database)),
         }));
@@ -152,7 +150,7 @@ fn a_damaged_file_is_refused() {
 fn make_data_disk_record() -> Vec<u8> {
     let set = |key: &str, value: Value| Effect::Set(key.parse().expect("a key"), value);
     let mut database = Database::new().with(&[
-        set("cluster/level", 4.into()),
+        set("cluster/level", 6.into()),
         set("nodes/b/number", 2.into()),
         set("nodes/b/fingerprint", "key-of-b".into()),
         set("groups/db/node", "b".into()),
@@ -171,7 +169,7 @@ fn make_data_disk_record() -> Vec<u8> {
         Update::Reach(vec!["naa1".into()], node, Reach::Overdue),
     ] {
         let effects =
-            Change::from(update.to_verb()).validate(&database, &Seen::default(), assignment);
+            Change::from(update.to_verb()).validate(&database, &Facts::default(), assignment);
         database = database.with(&effects.expect("it is valid"));
     }
     let mut record = held_disk()

@@ -25,18 +25,20 @@ const fn script_for(guard: Guard) -> &'static str {
         }
         Guard::FullLogGetsACheckpoint => "a_full_log_gets_a_checkpoint_and_the_same_records_again",
         Guard::CheckpointsAreSound => "a_copy_that_went_wrong_in_memory_is_no_checkpoint",
-        Guard::SnapshotsIncludeTheCopy => "a_snapshot_that_lacks_what_a_copy_has_is_not_taken",
+        Guard::SnapshotsIncludeTheReplica => "a_snapshot_that_lacks_what_a_copy_has_is_not_taken",
         Guard::PositionsNameTheirEpoch => {
             "a_copy_at_the_place_of_a_lost_record_is_found_and_set_aside"
         }
         Guard::AlarmsNeedProof => "a_deposed_owner_takes_no_member_for_ahead_of_the_log",
         Guard::ReplayDecides => "when_copies_differ_the_log_decides",
         Guard::EachGapIsFilledOnce => "a_gap_is_filled_once",
-        Guard::OwnCopyIsCompared => "a_new_owner_appends_what_the_log_has_lost_and_it_has_itself",
+        Guard::OwnReplicaIsCompared => {
+            "a_new_owner_appends_what_the_log_has_lost_and_it_has_itself"
+        }
         Guard::LostRecordsAreAppendedAgain => {
             "a_new_owner_appends_what_the_log_has_lost_and_a_member_has"
         }
-        Guard::NewestCopyCounts => "a_disk_that_was_put_back_goes_on_from_the_newest_copy",
+        Guard::NewestReplicaCounts => "a_disk_that_was_put_back_goes_on_from_the_newest_copy",
         Guard::PeopleChooseHistories => {
             "histories_that_contradict_each_other_wait_for_a_persons_word"
         }

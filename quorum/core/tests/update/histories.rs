@@ -137,7 +137,7 @@ fn heal(world: &mut World, random: &mut Random) -> Result<(), String> {
     let digests = world
         .nodes
         .values()
-        .map(|node| node.copy().database().digest());
+        .map(|node| node.replica().database().digest());
     let mut digests: Vec<u64> = digests.collect();
     digests.dedup();
     if digests.len() != 1 {

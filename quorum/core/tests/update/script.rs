@@ -38,7 +38,7 @@
 //! ```
 
 use super::checker;
-use super::words::{describe_parcel, node_letter, parse_node_number, parse_position};
+use super::words::{describe_replication, node_letter, parse_node_number, parse_position};
 use super::world::{ClientRequest, Role, World, WriteOutcome};
 use goldenscript::{Argument, Command, Context};
 use quorum_core::database::{Effect, Value};
@@ -99,7 +99,7 @@ impl<'a> Arguments<'a> {
 }
 
 fn parse_duration(text: &str) -> Result<Duration, String> {
-    quorum_sim::words::duration(text)
+    quorum_disk_sim::arbitration::words::duration(text)
 }
 
 fn set_effect(key: &str, value: impl Into<Value>) -> Result<Effect, String> {
@@ -227,8 +227,8 @@ impl World {
             }
             "spoil" => {
                 let key = words.at(1)?.parse().map_err(|_| "not a key")?;
-                if let Role::Member(copy) = &mut self.node(who()?).role {
-                    copy.inject_corruption(&key, true);
+                if let Role::Member(replica) = &mut self.node(who()?).role {
+                    replica.inject_corruption(&key, true);
                 }
                 self.checker.stop();
             }
@@ -250,7 +250,7 @@ impl World {
                             "{at}: {} to {}: {}",
                             node_letter(m.from),
                             node_letter(m.to),
-                            describe_parcel(&m.parcel)
+                            describe_replication(&m.message)
                         )
                     })
                     .collect();
@@ -298,7 +298,7 @@ impl World {
             "watch" => {
                 let from = parse_position(words.at(1)?)?;
                 let below = words.plain.get(2).copied().unwrap_or_default();
-                let text = match self.node(who()?).copy().watch(from, below, 100) {
+                let text = match self.node(who()?).replica().watch(from, below, 100) {
                     Watched::StartAnew => "start anew".into(),
                     Watched::Shown { records, upto } => {
                         let shown: Vec<String> = records
@@ -313,7 +313,7 @@ impl World {
             "reached" => {
                 let reached = self
                     .node(who()?)
-                    .copy()
+                    .replica()
                     .reached(parse_position(words.at(1)?)?);
                 self.add_trace(format!("{reached:?}"));
             }
@@ -331,7 +331,7 @@ impl World {
                 Role::Claimed(_) | Role::Opening(_) => "begins",
                 Role::Ordering(_) => "owner",
             };
-            let database = node.copy().database();
+            let database = node.replica().database();
             let values: Vec<String> = (database.below(""))
                 .filter(|(key, _)| !key.as_str().starts_with("fill"))
                 .map(|(key, value)| format!("{key}={value}"))

@@ -24,8 +24,8 @@ fn describe_record_range(records: &[Record]) -> String {
     }
 }
 
-pub(crate) fn describe_parcel(parcel: &ReplicationMessage) -> String {
-    match parcel {
+pub(crate) fn describe_replication(message: &ReplicationMessage) -> String {
+    match message {
         ReplicationMessage::Records(records) => {
             format!(
                 "records {} behind {}",
@@ -51,7 +51,6 @@ pub(crate) fn describe_parcel(parcel: &ReplicationMessage) -> String {
             "\"your copy at {} contradicts the log at {}\"",
             found.standing.position, found.log
         ),
-        _ => "something new".into(),
     }
 }
 
@@ -75,12 +74,12 @@ pub(crate) fn describe_output(output: &Output, request: impl Fn(Caller) -> Strin
             format!("appends {}, {reason}", record.position())
         }
         Output::Checkpoint { upto, .. } => format!("stores a checkpoint of {upto}"),
-        Output::Send { to, parcel: what } => {
+        Output::Send { to, message: what } => {
             let to: Vec<String> = to
                 .iter()
                 .map(|number| node_letter(*number).to_string())
                 .collect();
-            format!("sends {} {}", to.join(" and "), describe_parcel(what))
+            format!("sends {} {}", to.join(" and "), describe_replication(what))
         }
         Output::Answer {
             caller,
@@ -107,18 +106,19 @@ pub(crate) fn describe_output(output: &Output, request: impl Fn(Caller) -> Strin
                 standing.position
             )
         }
-        Output::SetAside(aside) => format!("sets its own copy of {} aside", aside.copy.position()),
+        Output::SetAside(aside) => {
+            format!("sets its own copy of {} aside", aside.replica.position())
+        }
         Output::End(why) => format!("has to end: {why}"),
-        Output::Found(Found::WasOlder { log, copy }) => {
-            format!("tells people: the log was at {log}, and it goes on from {copy}")
+        Output::Found(Found::WasOlder { log, replica }) => {
+            format!("tells people: the log was at {log}, and it goes on from {replica}")
         }
         Output::Found(Found::Contradicts(found)) => format!(
             "tells people: the log at {} and {}'s copy at {} contradict each other",
             found.log,
             node_letter(found.node),
-            found.copy
+            found.replica
         ),
-        other @ (Output::Found(_) | _) => format!("{other:?}"),
     }
 }
 

@@ -40,7 +40,7 @@ pub(crate) struct World {
 pub(crate) struct Message {
     pub(crate) from: NodeNumber,
     pub(crate) to: NodeNumber,
-    pub(crate) parcel: ReplicationMessage,
+    pub(crate) message: ReplicationMessage,
     pub(crate) delivered: bool,
 }
 
@@ -112,24 +112,24 @@ impl Disk {
             .map_or_else(Database::new, |(_, bytes)| {
                 Database::from_bytes(bytes).expect("a checkpoint opens")
             });
-        let mut copy = DatabaseReplica::new(database);
+        let mut replica = DatabaseReplica::new(database);
         for record in &self.records {
             let read = Record::from_bytes(record.bytes()).expect("a record opens");
-            if read.position().place > copy.position().place {
-                copy.follow(read).expect("the log is one order");
+            if read.position().place > replica.position().place {
+                replica.follow(read).expect("the log is one order");
             }
         }
-        copy
+        replica
     }
 }
 
 impl Node {
-    pub(crate) fn copy(&self) -> &DatabaseReplica {
+    pub(crate) fn replica(&self) -> &DatabaseReplica {
         match &self.role {
-            Role::Down(copy) | Role::Member(copy) => copy,
-            Role::Claimed(claimed) => claimed.copy(),
-            Role::Opening(opening) => opening.copy(),
-            Role::Ordering(ordering) => ordering.copy(),
+            Role::Down(replica) | Role::Member(replica) => replica,
+            Role::Claimed(claimed) => claimed.replica(),
+            Role::Opening(opening) => opening.replica(),
+            Role::Ordering(ordering) => ordering.replica(),
         }
     }
 
@@ -145,13 +145,13 @@ impl Node {
 impl World {
     pub(crate) fn new(guards: Guards) -> Self {
         let node = |number| {
-            let copy = DatabaseReplica::default().with_guards(guards);
+            let replica = DatabaseReplica::default().with_guards(guards);
             let node = Node {
-                role: Role::Member(copy.clone()),
+                role: Role::Member(replica.clone()),
                 claim: 0,
                 work: VecDeque::new(),
                 refused: None,
-                files: VecDeque::from([copy]),
+                files: VecDeque::from([replica]),
             };
             (NodeNumber(number), node)
         };
@@ -186,22 +186,22 @@ impl World {
             .iter()
             .filter_map(|(number, node)| {
                 let other = *number != owner;
-                let Role::Member(copy) = &node.role else {
+                let Role::Member(replica) = &node.role else {
                     return None;
                 };
-                other.then(|| (*number, copy.report()))
+                other.then(|| (*number, replica.report()))
             })
             .collect();
-        for (from, parcel) in members {
-            self.send(from, owner, parcel);
+        for (from, message) in members {
+            self.send(from, owner, message);
         }
     }
 
-    pub(crate) fn send(&mut self, from: NodeNumber, to: NodeNumber, parcel: ReplicationMessage) {
+    pub(crate) fn send(&mut self, from: NodeNumber, to: NodeNumber, message: ReplicationMessage) {
         self.sent.push(Message {
             from,
             to,
-            parcel,
+            message,
             delivered: false,
         });
     }
@@ -238,12 +238,12 @@ impl World {
         };
         if let Some(found) = claimed.contradiction(|_| Some(DiskSince::default())) {
             node.role = Role::Member(claimed.end());
-            let copy = super::words::node_letter(found.node);
+            let replica = super::words::node_letter(found.node);
             self.add_trace(format!(
-                "{} refuses the log: it is at {}, and {copy} at {}",
+                "{} refuses the log: it is at {}, and {replica} at {}",
                 super::words::node_letter(number),
                 found.log,
-                found.copy
+                found.replica
             ));
             return Ok(());
         }
@@ -351,17 +351,17 @@ impl World {
         let node = self.node(number);
         node.work.clear();
         node.refused = None;
-        let (copy, unanswered) = match node.take_role() {
-            Role::Down(copy) => {
-                node.role = Role::Down(copy);
+        let (replica, unanswered) = match node.take_role() {
+            Role::Down(replica) => {
+                node.role = Role::Down(replica);
                 return;
             }
-            Role::Member(copy) => (copy, Vec::new()),
+            Role::Member(replica) => (replica, Vec::new()),
             Role::Claimed(claimed) => (claimed.end(), Vec::new()),
             Role::Opening(opening) => (opening.end(), Vec::new()),
             Role::Ordering(ordering) => {
                 let Ended {
-                    copy,
+                    replica,
                     aside,
                     unanswered,
                 } = ordering.end();
@@ -372,10 +372,10 @@ impl World {
                         super::words::node_letter(number)
                     ));
                 }
-                (copy, unanswered)
+                (replica, unanswered)
             }
         };
-        self.node(number).role = Role::Member(copy);
+        self.node(number).role = Role::Member(replica);
         self.add_trace(format!("{} ends: {why}", super::words::node_letter(number)));
         for caller in unanswered {
             let request = self.request_name_of(caller);
@@ -387,17 +387,17 @@ impl World {
     /// its file.
     pub(crate) fn crash_node(&mut self, number: NodeNumber, older: usize) {
         let node = self.node(number);
-        let copy = node.copy().clone();
-        if node.files.back() != Some(&copy) {
-            node.files.push_back(copy);
+        let replica = node.replica().clone();
+        if node.files.back() != Some(&replica) {
+            node.files.push_back(replica);
         }
         let at = node.files.len().saturating_sub(1 + older);
         node.files.truncate(at + 1);
         let file = node.files[at].to_bytes();
         let guards = self.guards;
-        let copy = DatabaseReplica::from_bytes(&file).expect("a file opens");
+        let replica = DatabaseReplica::from_bytes(&file).expect("a file opens");
         let node = self.node(number);
-        node.role = Role::Down(copy.with_guards(guards));
+        node.role = Role::Down(replica.with_guards(guards));
         node.work.clear();
         self.checker.forget(number);
     }
@@ -405,15 +405,15 @@ impl World {
     pub(crate) fn start(&mut self, number: NodeNumber) {
         let node = self.node(number);
         node.role = match node.take_role() {
-            Role::Down(copy) => Role::Member(copy),
+            Role::Down(replica) => Role::Member(replica),
             other @ (Role::Member(_) | Role::Claimed(_) | Role::Opening(_) | Role::Ordering(_)) => {
                 other
             }
         };
         let owners: Vec<NodeNumber> = self.owners().collect();
         for owner in owners {
-            if let Role::Member(copy) = &self.node(number).role {
-                let report = copy.report();
+            if let Role::Member(replica) = &self.node(number).role {
+                let report = replica.report();
                 self.send(number, owner, report);
             }
         }
@@ -492,10 +492,10 @@ impl World {
 
     /// Erases all of the node's state, as a reinstallation would.
     pub(crate) fn wipe_node(&mut self, number: NodeNumber) {
-        let copy = DatabaseReplica::default().with_guards(self.guards);
+        let replica = DatabaseReplica::default().with_guards(self.guards);
         let node = self.node(number);
         node.files.clear();
-        node.role = Role::Member(copy);
+        node.role = Role::Member(replica);
         self.checker.forget(number);
     }
 
@@ -508,15 +508,16 @@ impl World {
     pub(crate) fn deliver_message(&mut self, at: usize) {
         let message = &mut self.sent[at];
         message.delivered = true;
-        let (from, to, parcel) = (message.from, message.to, message.parcel.clone());
-        let parcel = ReplicationMessage::from_bytes(&parcel.to_bytes()).expect("a parcel opens");
+        let (from, to, replication) = (message.from, message.to, message.message.clone());
+        let replication =
+            ReplicationMessage::from_bytes(&replication.to_bytes()).expect("a parcel opens");
         let now = self.now;
         let node = self.node(to);
         match &mut node.role {
             Role::Down(_) => return,
-            Role::Member(copy) => {
-                let before = copy.clone();
-                let received = copy.receive(parcel).expect("a snapshot opens");
+            Role::Member(replica) => {
+                let before = replica.clone();
+                let received = replica.receive(replication).expect("a snapshot opens");
                 if received.moved {
                     node.files.push_back(before);
                     if node.files.len() > 4 {
@@ -527,25 +528,27 @@ impl World {
                     self.send(to, from, reply);
                 }
                 if let Some(log) = received.contradicts {
-                    let copy = super::words::node_letter(to);
-                    self.add_trace(format!("{copy} keeps its copy, though the log is at {log}"));
+                    let replica = super::words::node_letter(to);
+                    self.add_trace(format!(
+                        "{replica} keeps its copy, though the log is at {log}"
+                    ));
                 }
                 if let Some(aside) = received.aside {
-                    let copy = super::words::node_letter(to);
-                    let standing = aside.copy.position();
+                    let replica = super::words::node_letter(to);
+                    let standing = aside.replica.position();
                     self.checker.forget(to);
                     self.add_trace(format!(
-                        "{copy} sets its copy of {standing} aside: {:?}",
+                        "{replica} sets its copy of {standing} aside: {:?}",
                         aside.why
                     ));
                 }
                 return;
             }
-            Role::Claimed(claimed) => claimed.receive(from, &parcel),
-            Role::Opening(opening) => opening.receive(from, &parcel),
+            Role::Claimed(claimed) => claimed.receive(from, &replication),
+            Role::Opening(opening) => opening.receive(from, &replication),
             Role::Ordering(ordering) => {
                 ordering.set_names_same_disk(from, true);
-                ordering.receive(now, from, &parcel);
+                ordering.receive(now, from, &replication);
             }
         }
         self.drain(to);
@@ -617,9 +620,9 @@ impl World {
                     .work
                     .push_back(Work::Checkpoint(upto, bytes));
             }
-            Output::Send { to, parcel } => {
+            Output::Send { to, message } => {
                 for node in to {
-                    self.send(number, node, parcel.clone());
+                    self.send(number, node, message.clone());
                 }
             }
             Output::Answer { caller, reply } => {
@@ -628,7 +631,7 @@ impl World {
             }
             Output::End(why) => self.end_term(number, &why.to_string()),
             Output::SetAside(_) => self.checker.forget(number),
-            Output::Everywhere { .. } | Output::Prove | Output::Replay | Output::Found(_) | _ => {}
+            Output::Everywhere { .. } | Output::Prove | Output::Replay | Output::Found(_) => {}
         }
     }
 }

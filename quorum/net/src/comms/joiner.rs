@@ -14,7 +14,7 @@ use super::{Fingerprint, tls};
 use crate::identity::{Identity, SERVER_NAME};
 use crate::invite::{Invitations, Secret, Token};
 use quorum_arbiter::host::now;
-use quorum_arbiter::internal::threads;
+use quorum_arbiter::process::threads;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -92,7 +92,6 @@ impl InvitedJoiner {
 
 /// Why a node has not joined.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum JoinError {
     /// None of the invitation's addresses responds.
     #[error(

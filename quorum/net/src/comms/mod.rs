@@ -33,7 +33,6 @@ pub(crate) mod tls;
 
 pub use beats::{Beat, BeatEvent, Beats, Outgoing};
 pub use joiner::{InvitedJoiner, JoinError, join};
-#[doc(hidden)]
 pub use liveness::find_running_peer;
 pub use records::{NotSent, Payload, RecordEvent, Records, connected_address};
 pub use tls::provider;
@@ -44,10 +43,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 
-crate::compat::aliases!(comms);
-
-/// What the fuzz targets need. This module is not part of the supported API.
-pub mod internal {
+/// What the fuzz targets need.
+pub mod fuzzing {
     pub use super::beats::seal::{Datagrams, Plaintext, Seal, is_sealed, session_of};
 }
 
@@ -93,7 +90,6 @@ pub struct SameKey(pub NodeNumber, pub NodeNumber);
 
 /// Why an endpoint could not start.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum CommsError {
     /// An address cannot be bound.
     #[error("cannot listen on {address}: {source}")]

@@ -69,7 +69,6 @@ impl HostState {
 
 impl Caller {
     /// Registers a node, so that [`open`] works for it until the result is dropped.
-    #[doc(hidden)]
     pub fn register(
         cluster: ClusterId,
         node: NodeNumber,
@@ -93,7 +92,6 @@ impl Caller {
 
     /// Records the current addresses of the disk's host. They override the addresses embedded in
     /// older disk names.
-    #[doc(hidden)]
     pub fn update_addresses(&self, disk: &DiskName) {
         let mut hosts = lock(&self.hosts);
         let known = hosts.entry(disk.fingerprint).or_default();
@@ -101,20 +99,17 @@ impl Caller {
     }
 
     /// Sets the disk that this node serves. Only the first call has an effect.
-    #[doc(hidden)]
     pub fn set_own_disk(&self, unit: Arc<HostedUnit>) {
         self.own.get_or_init(|| unit);
     }
 
     /// Returns whether [`open`] has missed this node's own disk since the last call.
-    #[doc(hidden)]
     pub fn take_own_disk_request(&self) -> bool {
         self.is_own_requested.swap(false, Ordering::Relaxed)
     }
 
     /// Has `observer` woken whenever [`open`] misses this node's own disk, a probe fails, or a probe
     /// finds a change. Only the first call has an effect.
-    #[doc(hidden)]
     pub fn set_observer(&self, observer: &Waker) {
         self.observer.get_or_init(|| observer.clone());
     }
@@ -263,6 +258,7 @@ pub fn open(
         usages: Vec::new(),
         attached: Vec::new(),
         remarks: Vec::new(),
+        unopened_paths: Vec::new(),
     })
 }
 

@@ -13,7 +13,8 @@
 
 use crate::files;
 use quorum_arbiter::host::node_files::Places;
-use scsi::internal::lock_file::{self, Sharing};
+use scsi::host::lock_file;
+use scsi::host::lock_file::Sharing;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;

@@ -33,7 +33,7 @@ mod client;
 mod delta;
 mod dial;
 mod file;
-pub mod internal;
+pub mod fuzzing;
 mod link;
 mod marks;
 mod name;

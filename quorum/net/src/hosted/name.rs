@@ -37,7 +37,6 @@ impl HostKind {
 
 /// A quorum disk that a machine hosts in a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct DiskName {
     /// The kind of host.
     pub kind: HostKind,

@@ -14,7 +14,7 @@
 //! and the last one has had it.
 
 use super::BarrierKind;
-use scsi::internal::admission::arbitration_type;
+use scsi::procedures::admission::arbitration_type;
 use scsi::reservation::{Answer, Capabilities, Refusal, ReservationType, Support, Verb};
 
 /// Number of attempts after which a LUN reset is considered impossible.

@@ -85,8 +85,7 @@ impl KeyParts {
         self.serial % 2 == 1
     }
 
-    /// Returns the flags encoded in the serial. Below protocol level 2, only
-    /// [`KeyMarks::is_reached`] is meaningful.
+    /// Returns the flags encoded in the serial.
     #[must_use]
     pub const fn marks(self) -> KeyMarks {
         KeyMarks(self.serial.to_be_bytes()[3] & KeyMarks::SERIAL_MARKS_MASK)
@@ -125,13 +124,13 @@ impl KeyMarks {
     const LOCAL_MARKS_MASK: u8 =
         Self::PARTITION_AWARE_BIT | Self::LARGE_CLUSTER_BIT | Self::UNSEEN_RIVALS_BIT;
 
-    /// Creates the flags for a node below protocol level 2.
+    /// Creates flags that say nothing about a partition.
     #[must_use]
     pub const fn new(is_reached: bool) -> Self {
         Self(if is_reached { Self::REACHABLE_BIT } else { 0 })
     }
 
-    /// Adds the flags introduced in protocol level 2.
+    /// Adds the flags that describe the node's side of a partition.
     #[must_use]
     pub const fn with_side(self, can_work: bool, has_majority: bool) -> Self {
         let work = if can_work { Self::CAN_WORK_BIT } else { 0 };

@@ -36,33 +36,39 @@
 //!   machine;
 //! * allow no write before `Held`.
 
-mod choice;
+pub mod choice;
 mod config;
 mod control;
 mod dispatch;
 mod event;
 mod event_text;
 mod guards;
-pub mod internal;
-mod internal_guards;
 mod io;
 mod keys;
 mod lineage;
+mod paths;
 mod persistent;
-mod rehearsal;
-mod retime;
+pub mod rehearsal;
+pub mod retime;
 mod setup;
 mod spc2;
 mod stage;
 mod term;
 
 pub use crate::ids::{ClusterTag, Mode, NodeNumber};
-pub use config::{Config, ParkedMark, Policy};
+pub use config::{Config, ParkedMark, Policy, check_times};
+pub use control::{
+    Control, Extension, LogQuery, Message, Order, Request, Step, TermState, Terms, WriteAccess,
+};
 pub use event::{Event, Refused, Stopped};
 #[doc(hidden)]
 pub use guards::{Guard, Guards};
 pub use io::{BarrierKind, CommandId, Input, Output, PathId};
-pub use keys::{KeyMarks, KeyOwner, KeyParts, log_name_with_id};
+pub use keys::{FIRST_CANARY_SERIAL, KeyMarks, KeyOwner, KeyParts, is_canary, log_name_with_id};
+pub use lineage::Lineage;
+pub use paths::{PathReport, Rivals};
+pub use persistent::is_mark_for;
+pub use setup::{PathTraits, Setup};
 pub use stage::Stage;
 pub use term::Succession;
 
@@ -109,7 +115,7 @@ impl Arbitration {
     /// If `config` has no path.
     #[must_use]
     pub fn new(config: Config) -> Self {
-        setup::Setup::released(config).build()
+        Setup::plain(config).build()
     }
 
     /// Handles one input. Drain [`Self::poll_output`] afterwards.
@@ -173,7 +179,7 @@ impl Arbitration {
 
     /// Makes this node's future keys indicate whether it is reachable over a network: see
     /// [`KeyParts::is_reached`]. SCSI-2 has no keys.
-    pub const fn set_reachable(&mut self, is_reached: bool) {
+    pub(crate) const fn set_reachable(&mut self, is_reached: bool) {
         match &mut self.0 {
             Machine::Persistent(machine) => machine.set_reached(is_reached),
             Machine::Spc2(_) => {}

@@ -1,9 +1,8 @@
 //! The one value from which an arbitration machine is built.
 
-use super::internal::{InternalGuards, Lineage};
 use super::persistent::Persistent;
 use super::spc2::Spc2;
-use super::{Arbitration, Config, KeyMarks, Machine, Mode};
+use super::{Arbitration, Config, KeyMarks, Lineage, Machine, Mode};
 use scsi::reservation::Key;
 
 /// Every option of a machine, and every fact that it needs about its host.
@@ -30,7 +29,7 @@ pub struct Setup {
     pub marks: Option<KeyMarks>,
     /// Whether an owner's term lapses, instead of ending, when its proof expires. A later
     /// [`super::Output::ProvedUntil`] then shows that no other node has held the disk. The client
-    /// limits the lapse with [`super::internal::end_term`].
+    /// limits the lapse with [`super::end_term`].
     pub outlasts_pauses: bool,
     /// Whether [`super::Input::Release`] leaves a disk reserved that was reserved when this node
     /// took it. The node that lost it then may still have writes, which an open disk would admit.
@@ -41,13 +40,9 @@ pub struct Setup {
     /// Keys that count as this cluster's although their tag is another. The machine replaces or
     /// preempts them after its own challenge wait, so their owners must never lead.
     pub former_keys: Vec<Key>,
-    /// False only in simulations, for a node that takes a parked disk as version 0.1.3 did.
-    pub shortens_hand_over: bool,
     /// Whether an owner registers its key again now and then, to time a reservation change. Only
-    /// a [`super::internal::Control`] makes it do so.
+    /// a [`super::Control`] makes it do so.
     pub rehearses_changes: bool,
-    /// The enabled guards, as well as those in `config`. Only the tests of the guards disable any.
-    pub guards: InternalGuards,
 }
 
 /// What the driver knows about a disk's paths before the start.
@@ -76,8 +71,8 @@ impl Setup {
         })
     }
 
-    /// Returns what the released [`Arbitration::new`] means.
-    pub(super) const fn released(config: Config) -> Self {
+    /// Returns the setup of [`Arbitration::new`], which has no option enabled.
+    pub(super) const fn plain(config: Config) -> Self {
         Self {
             config,
             path_traits: PathTraits {
@@ -94,9 +89,7 @@ impl Setup {
             keeps_disk_closed: false,
             announces_withdrawal: false,
             former_keys: Vec::new(),
-            shortens_hand_over: true,
             rehearses_changes: false,
-            guards: InternalGuards::ALL_ON,
         }
     }
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 /// The work to do once this node holds the disk.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct Plan {
     /// Whether to run a command while the disk is owned.
     pub command: bool,
@@ -43,7 +42,6 @@ impl Plan {
 
 /// Where the log is.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum LogPlace {
     /// The log is on the quorum disk itself. The disk rejects a hand-over marker from a node that
     /// has lost the reservation.
@@ -56,7 +54,6 @@ pub enum LogPlace {
 
 /// Whether this node may use the disk, according to the arbiter.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-#[non_exhaustive]
 pub enum DiskAccessRight {
     /// There is no term.
     #[default]
@@ -101,7 +98,6 @@ impl DiskAccessRight {
 
 /// The phase of a term.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-#[non_exhaustive]
 pub enum Phase {
     /// Not the owner yet.
     #[default]
@@ -118,7 +114,6 @@ pub enum Phase {
 
 /// An input from the driver.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum Input {
     /// A deadline may have expired.
     Tick,
@@ -193,7 +188,6 @@ pub enum Input {
 
 /// An action for the driver. Outputs are carried out in sequence.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum Output {
     /// This phase begins, even if some of its actions are still pending.
     Enter(Phase),
@@ -232,7 +226,7 @@ pub enum Output {
     /// Disarm the watchdog, which has nothing left to guard.
     DisarmWatchdog,
     /// Report that the arbiter has stopped.
-    TellStopped {
+    ReportStopped {
         /// When the arbiter reported the stop.
         at: Instant,
         /// The arbiter's reason.
@@ -243,24 +237,23 @@ pub enum Output {
     },
     /// Report the result of unmounting. A file system that is still mounted prevents the disk from
     /// being released.
-    TellUnmounted {
+    ReportUnmounted {
         /// The error, if unmounting failed.
         error: Option<String>,
     },
     /// Report the result of writing the hand-over marker.
-    TellMarked {
+    ReportMarked {
         /// The error, if any. After an error, the result is unknown.
         error: Option<String>,
     },
     /// Report that the log does not respond and is being abandoned.
-    TellLogHangs,
+    ReportLogHangs,
     /// Report that cleanup hangs and is being abandoned.
-    TellAllHangs,
+    ReportAllHangs,
 }
 
 /// The facts that determine how a period of disk ownership ended.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-#[non_exhaustive]
 pub struct TermHistory {
     /// Why the arbiter stopped.
     pub stopped: Option<Stopped>,

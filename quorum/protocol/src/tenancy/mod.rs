@@ -13,7 +13,7 @@
 //! | `command` | the command's lifecycle, and what happens to the disk when it exits |
 //! | `freeze` | freezing the command during a pause of the disk, and thawing it |
 //! | `shutdown` | release, hand-over by a mark in the log, loss, and giving up after a hang |
-//! | `internal` | failed writes: claiming the log again, or stepping down |
+//! | `failed_writes` | failed writes: claiming the log again, or stepping down |
 //! | `batch` | which records a leader writes again after that claim |
 //! | `setup` | a tenancy's options |
 //!
@@ -31,14 +31,17 @@
 
 mod batch;
 mod command;
+mod failed_writes;
 mod freeze;
-pub mod internal;
 mod io;
 mod setup;
 mod shutdown;
 mod startup;
 
+pub use batch::{Batch, Discontinuity};
+pub use freeze::{FreezeInput, FreezeOutput, handle_freeze, poll_freeze};
 pub use io::{DiskAccessRight, Input, LogPlace, Output, Phase, Plan, TermHistory};
+pub use setup::Setup;
 
 use crate::arbitration::Stopped;
 use crate::{Instant, Machine};

@@ -62,7 +62,7 @@ impl Tenancy {
         if still_mounted && (self.arbiter_exited || self.right.is_lost()) {
             return self.detach_file_system();
         }
-        self.push(Output::TellUnmounted { error });
+        self.push(Output::ReportUnmounted { error });
         if still_mounted {
             // Keep the disk reserved with this node's key. Releasing it would let two nodes write
             // to it.
@@ -117,7 +117,7 @@ impl Tenancy {
         self.clear_hang_timeout();
         self.log.claimed = false;
         self.log.marked = error.is_none() || arrived;
-        self.push(Output::TellMarked { error });
+        self.push(Output::ReportMarked { error });
         match mark.lost {
             Some((at, lost)) => self.on_arbiter_stopped(at, lost),
             None if self.log.marked => self.push(Output::Park),
@@ -151,7 +151,7 @@ impl Tenancy {
             // disk has not responded since the marker was written.
             if self.log.marked {
                 let handed_over = true;
-                self.push(Output::TellStopped {
+                self.push(Output::ReportStopped {
                     at,
                     why,
                     handed_over,
@@ -169,7 +169,7 @@ impl Tenancy {
         };
         self.past.stopped = Some(why.clone());
         let handed_over = false;
-        self.push(Output::TellStopped {
+        self.push(Output::ReportStopped {
             at,
             why,
             handed_over,
@@ -240,12 +240,12 @@ impl Tenancy {
         let log_hangs = self.log.claims > 0 || self.log.mark.is_some();
         let only_the_log = log_hangs && self.mount != MountState::Mounting;
         if self.phase == Phase::Releasing && only_the_log && !self.right.is_lost() {
-            self.push(Output::TellLogHangs);
+            self.push(Output::ReportLogHangs);
             (self.log.claims, self.log.mark) = (0, None);
             self.drop_log();
             return self.push(Output::Release);
         }
-        self.push(Output::TellAllHangs);
+        self.push(Output::ReportAllHangs);
         if let Some((at, lost)) = self.log.mark.take().and_then(|mark| mark.lost) {
             self.on_arbiter_stopped(at, lost);
         }

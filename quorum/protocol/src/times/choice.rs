@@ -1,7 +1,6 @@
 //! How a user chooses times, and which choice has produced a given set of them.
 
-use super::internal::Profile;
-use super::{Demand, Times, Unsolvable};
+use super::{Demand, Profile, Times, Unsolvable};
 use crate::ids::Mode;
 use std::fmt;
 use std::time::Duration;

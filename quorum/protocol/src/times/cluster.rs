@@ -10,14 +10,12 @@
 //! Under SCSI-2, each challenge resets the disk for all nodes. An unreachable owner is therefore
 //! suspected only after half a lease, and leases are longer.
 
-use super::internal::Profile;
-use super::{Inequality, Times};
+use super::{Inequality, Profile, Times};
 use crate::ids::Mode;
 use std::time::Duration;
 
 /// The times in force in a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct ClusterTimes {
     /// The protocol of the quorum disk.
     pub mode: Mode,
@@ -55,11 +53,7 @@ const fn ms(milliseconds: u64) -> Duration {
 impl ClusterTimes {
     /// Returns the times of a profile.
     #[must_use]
-    pub const fn of(profile: super::Profile, mode: Mode) -> Self {
-        Self::of_any(Profile::of(profile), mode)
-    }
-
-    pub(super) const fn of_any(profile: Profile, mode: Mode) -> Self {
+    pub const fn of(profile: Profile, mode: Mode) -> Self {
         let arbitration = profile.times(mode);
         let persistent = matches!(mode, Mode::Persistent);
         match profile {

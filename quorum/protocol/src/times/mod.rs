@@ -17,7 +17,7 @@
 //! | topic | file |
 //! |---|---|
 //! | the inequalities, and what each protects | this one |
-//! | the named profiles | `profile`, `internal` |
+//! | the named profiles | `profile` |
 //! | which profile or takeover time has produced a set of times | `choice` |
 //! | deriving times from a takeover target, and checking times against measurements | `solve` |
 //! | heartbeats, leases, and the cluster's other timeouts | `cluster` |
@@ -27,20 +27,18 @@
 
 mod choice;
 pub(crate) mod cluster;
-pub mod internal;
 mod profile;
 mod solve;
 mod tag_origin;
 
-pub use cluster::ClusterTimes;
+pub use choice::{Choice, describe_label, from_label, longest_pause, longest_takeover};
+pub use cluster::{ClusterTimes, min_local_span};
 pub use profile::Profile;
 pub use solve::{Demand, Measured, Unsolvable, check_measurements};
 pub(crate) use tag_origin::TagOrigin;
 
 use crate::ids::Mode;
 use std::time::Duration;
-
-crate::compat::aliases!(times);
 
 /// The times in force on every node of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -314,7 +312,7 @@ fn drift(span: Duration, ppm: u32) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use super::internal::Profile;
+    use super::Profile;
     use super::*;
 
     const fn ms(milliseconds: u64) -> Duration {

@@ -1,6 +1,6 @@
 //! The named sets of times.
 
-use super::{Times, internal};
+use super::{ClusterTimes, Times};
 use crate::ids::Mode;
 use std::time::Duration;
 
@@ -10,6 +10,8 @@ pub enum Profile {
     /// The times of the Windows 2000 Cluster Service: 3 s between defences, a 7 s challenge wait,
     /// and 10 s before anything starts.
     Classic,
+    /// About three times the default times, for a disk that needs up to 300 ms for a command.
+    Medium,
     /// A dead owner's disk is taken within 2.5 s.
     Default,
     /// A dead owner's disk is taken within 0.8 s; for fast disks and quiet hosts.
@@ -18,12 +20,17 @@ pub enum Profile {
 
 impl Profile {
     /// All profiles, from slow to fast.
-    pub const ALL: [Self; 3] = [Self::Classic, Self::Default, Self::Fast];
+    pub const ALL: [Self; 4] = [Self::Classic, Self::Medium, Self::Default, Self::Fast];
 
     /// Returns the name that users type.
     #[must_use]
     pub const fn name(self) -> &'static str {
-        internal::Profile::of(self).name()
+        match self {
+            Self::Classic => "classic",
+            Self::Medium => "medium",
+            Self::Default => "default",
+            Self::Fast => "fast",
+        }
     }
 
     /// Returns the profile with this name.
@@ -36,35 +43,37 @@ impl Profile {
     /// vanish unnoticed, so only `settle` keeps two owners from running unfenced work at once.
     #[must_use]
     pub const fn times(self, mode: Mode) -> Times {
-        times_of(internal::Profile::of(self), mode)
+        use Profile::{Classic, Default, Fast, Medium};
+        let times = match self {
+            Classic => CLASSIC_TIMES,
+            Medium => MEDIUM_TIMES,
+            Default => DEFAULT_TIMES,
+            Fast => FAST_TIMES,
+        };
+        match (self, mode) {
+            (_, Mode::Persistent) | (Classic, Mode::Spc2) => times,
+            (Medium, Mode::Spc2) => Times {
+                challenge_wait: ms(2700),
+                settle: ms(3500),
+                ..times
+            },
+            (Default, Mode::Spc2) => Times {
+                challenge_wait: ms(900),
+                settle: ms(1100),
+                ..times
+            },
+            (Fast, Mode::Spc2) => Times {
+                challenge_wait: ms(280),
+                settle: ms(300),
+                ..times
+            },
+        }
     }
-}
 
-pub(super) const fn times_of(profile: internal::Profile, mode: Mode) -> Times {
-    use internal::Profile::{Classic, Default, Fast, Medium};
-    let times = match profile {
-        Classic => CLASSIC_TIMES,
-        Medium => MEDIUM_TIMES,
-        Default => DEFAULT_TIMES,
-        Fast => FAST_TIMES,
-    };
-    match (profile, mode) {
-        (_, Mode::Persistent) | (Classic, Mode::Spc2) => times,
-        (Medium, Mode::Spc2) => Times {
-            challenge_wait: ms(2700),
-            settle: ms(3500),
-            ..times
-        },
-        (Default, Mode::Spc2) => Times {
-            challenge_wait: ms(900),
-            settle: ms(1100),
-            ..times
-        },
-        (Fast, Mode::Spc2) => Times {
-            challenge_wait: ms(280),
-            settle: ms(300),
-            ..times
-        },
+    /// Returns the times of a cluster.
+    #[must_use]
+    pub const fn cluster_times(self, mode: Mode) -> ClusterTimes {
+        ClusterTimes::of(self, mode)
     }
 }
 

@@ -7,11 +7,8 @@ use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
-crate::compat::aliases!(kinds::description);
-
 /// The description of a resource type and its parameters.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Description {
     /// A one-line summary.
     pub about: String,
@@ -25,7 +22,6 @@ pub struct Description {
 
 /// A file that has to be on a node: a program, or a disk.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct RequiredFile {
     /// The full path, or the name of a program.
     pub file: String,
@@ -35,7 +31,6 @@ pub struct RequiredFile {
 
 /// One parameter of a type.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Parameter {
     /// The parameter's name.
     pub name: String,
@@ -54,7 +49,7 @@ impl Description {
     ///
     /// # Errors
     /// Returns an error that lists all missing files.
-    pub fn check_required_files(&self) -> Outcome {
+    pub(crate) fn check_required_files(&self) -> Outcome {
         let missing = self.needs.iter().filter(|need| !need.exists_on_this_node());
         let missing: Vec<String> = missing.map(RequiredFile::to_string).collect();
         if missing.is_empty() {

@@ -4,7 +4,7 @@
 //! fields are the type's own. The receiver decodes them through the declaration of that type.
 
 use super::table::{declaration_of, kinds};
-use quorum_core::internal::Kind;
+use quorum_core::conditions::Kind;
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;

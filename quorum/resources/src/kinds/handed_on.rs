@@ -16,8 +16,6 @@ use quorum_host::delegation::{
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-crate::compat::aliases!(kinds::handed_on);
-
 const FILE_SERVER_ADVICE: &str =
     "give the group its own server with --nfs DIRECTORY:CLIENTS, or use --service nfs-ganesha";
 const DISK_SERVER_ADVICE: &str = "run a user-space server as a command: qctl target serve";

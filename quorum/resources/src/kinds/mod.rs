@@ -25,7 +25,6 @@
 
 pub mod address;
 mod command;
-pub mod compat;
 pub mod custom;
 mod data_disks;
 pub mod description;
@@ -33,7 +32,6 @@ mod faults;
 pub mod filesystem;
 pub mod handed_on;
 mod host_facts;
-pub mod internal;
 mod mirror;
 mod nfs;
 mod note;
@@ -53,20 +51,29 @@ mod updates;
 pub mod vm;
 mod volume_group;
 pub mod worker;
+mod worker_texts;
 
 pub use command::{COMMAND, argv, notifies};
+pub use data_disks::*;
+pub use faults::{TypeFault, has_probe, type_faults};
+pub use filesystem::lost_mounts::GroupMount;
 pub use host_facts::{HostFacts, Prerequisite, prerequisite_dirs};
 pub(crate) use host_facts::{RestoreStage, ShutdownStage};
+pub use ocf::external::{external_work, probe_agent};
+pub use rehearsal::{Finding, has_rehearsal, rehearse};
+pub use table::existing_parameters;
 pub use table::{check, kinds, look_up_type, open};
 pub use type_info::{ParameterInfo, ResourceTypeInfo};
+pub use unit::stamp::last_run_s;
+pub use unit::stray::probe_service;
+pub use updates::ParameterUpdates;
+pub use worker_texts::{GuestRemark, describe_exit, is_process_exit};
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use thiserror::Error;
-
-crate::compat::aliases!(kinds);
 
 /// A resource's definition and the context in which it runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -22,7 +22,6 @@ use std::path::Path;
 use std::time::Duration;
 
 /// The name of this resource type.
-#[doc(hidden)]
 pub const TYPE: &str = quorum_core::kinds::PROGRAM.name;
 
 /// The version of the contract, which is passed to the program. Input fields may be added at any

@@ -7,8 +7,8 @@
 use super::table::declaration_of;
 use super::{Outcome, Place, Trouble, data_disks};
 use crate::check_program::locate;
+use quorum_core::data_disks::{activates_volumes, sources_of};
 use quorum_core::kinds::TypeFacts;
-use quorum_core::resource::internal::{activates_volumes, sources_of};
 use quorum_core::views::{Group, Resource, Views};
 use quorum_host::tools::is_installed;
 use std::path::Path;

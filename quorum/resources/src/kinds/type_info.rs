@@ -11,7 +11,6 @@ use std::path::PathBuf;
 
 /// A resource type.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct ResourceTypeInfo {
     /// The type's name. For OCF resources, the agent's name is appended to it.
     pub name: &'static str,
@@ -67,7 +66,6 @@ impl Hooks {
 
 /// One parameter of a type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct ParameterInfo {
     /// The parameter's name.
     pub name: &'static str,

@@ -16,7 +16,7 @@ use super::data_disks::store::holdings_at;
 use super::data_disks::{Phase, run};
 use super::note::{Note, Stage};
 use super::{Kind, Outcome, Place, Trouble};
-use quorum_core::resource::internal::{Disk, Source, VOLUME_GROUP};
+use quorum_core::data_disks::{Disk, Source, VOLUME_GROUP};
 use quorum_host::stack::Block;
 
 /// Separates the columns of a report. No name and no warning of LVM contains it.

@@ -14,8 +14,8 @@
 use super::{CANNOT_RUN_HERE, CheckTrigger, Outcome, Place, Trouble, open};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use quorum_arbiter::internal::threads;
 use quorum_arbiter::keeper::catch_sigterm;
+use quorum_arbiter::process::threads;
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read, Write};
 use std::os::fd::AsFd;

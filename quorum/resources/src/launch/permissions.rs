@@ -7,7 +7,7 @@ use super::account::Account;
 use crate::kinds::{Outcome, Trouble};
 use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::unistd::{AccessFlags, faccessat, geteuid};
-use quorum_arbiter::internal::children::wait_within;
+use quorum_arbiter::process::children::wait_within;
 use std::fs::File;
 use std::io::{Read, read_to_string};
 use std::path::{Path, PathBuf};

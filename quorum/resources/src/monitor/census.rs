@@ -104,3 +104,12 @@ impl Census {
             })
     }
 }
+
+/// Returns whether a monitor whose socket is in `run_dir` has any resource.
+///
+/// # Errors
+/// When the monitors' files cannot be read.
+pub fn has_resources(run_dir: &Path) -> io::Result<bool> {
+    let Census(monitors) = Census::take(run_dir)?;
+    Ok(monitors.iter().any(|monitor| !monitor.notes.is_empty()))
+}

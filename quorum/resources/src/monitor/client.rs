@@ -8,9 +8,10 @@ use super::protocol::{
 use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::unistd::Pid;
-use quorum_arbiter::internal::threads::{self, ReservedThread};
 use quorum_arbiter::keeper::deadline::Deadline;
 use quorum_arbiter::keeper::{SpawnedChild, begin_session};
+use quorum_arbiter::process::threads;
+use quorum_arbiter::process::threads::ReservedThread;
 use quorum_core::Instant;
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -47,7 +48,6 @@ const REPLY_LINE_MAX: u64 = 64 * 1024 * 1024;
 
 /// An unsolicited update from a monitor.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum MonitorUpdate {
     /// A group's state has changed.
     Changed(Status),
@@ -58,7 +58,6 @@ pub enum MonitorUpdate {
 
 /// Why a request to a monitor failed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ClientError {
     /// The monitor refused the request.
     #[error(transparent)]
@@ -267,7 +266,6 @@ impl Client {
     }
 
     /// Orders a freeze without waiting for the monitor's reply.
-    #[doc(hidden)]
     pub fn send_freeze(&self, group: &str) -> Result<(), ClientError> {
         let group = group.to_owned();
         let order = MonitorOrder::Freeze { group };

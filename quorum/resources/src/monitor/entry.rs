@@ -10,7 +10,7 @@ use super::protocol::{Refusal, Start, State, Status, instant, nanoseconds};
 use super::supervised::{DueAction, SupervisedGroup};
 use crate::kinds::worker::NOTIFY_PATH_VAR;
 use crate::kinds::{HostFacts, Outcome, Place, RestoreStage, ShutdownStage};
-use quorum_arbiter::internal::guard::Guard;
+use quorum_arbiter::keeper::guard::Guard;
 use quorum_arbiter::keeper::{CommandUpdate, DeadlineAction, Freezing, Job, SupervisedCommand};
 use quorum_core::Instant;
 use quorum_core::kinds::TypeFacts;

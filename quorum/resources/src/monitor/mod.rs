@@ -51,6 +51,7 @@ mod siblings;
 mod supervised;
 
 pub(crate) use census::Census;
+pub use census::has_resources;
 pub use client::{Client, ClientError, MonitorUpdate};
 pub use places::has_groups_systemd_unit;
 pub use program::Program;
@@ -58,8 +59,6 @@ pub use protocol::{Refusal, Start, State, Status};
 pub use serve::{Monitor, Settings};
 pub use shutdown::end_everything;
 pub use siblings::siblings;
-
-crate::compat::aliases!(monitor);
 
 /// The hidden first argument that makes a program run as a monitor.
 pub const ROLE: &str = "keep-groups";

@@ -11,7 +11,7 @@
 //! * a command that was ready and was asked to stop has not failed, and leaves the file unchanged.
 
 use nix::errno::Errno;
-use scsi::internal::files::{Readers, create_for};
+use scsi::host::files::{Readers, create_for};
 use std::fs::{self, DirBuilder};
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::fd::OwnedFd;

@@ -11,8 +11,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::unistd::Pid;
 use quorum_arbiter::host::now;
-use quorum_arbiter::internal::{descriptors, threads};
 use quorum_arbiter::keeper::{Cgroup, Family, Freezing, Process, children};
+use quorum_arbiter::process::{descriptors, threads};
 use quorum_core::kinds::TypeFacts;
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,8 +20,6 @@ use std::fs::{read_dir, read_link};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-
-crate::compat::aliases!(monitor::outside);
 
 /// The pause between two passes over processes that are not frozen yet.
 const FREEZE_RETRY_INTERVAL: Duration = Duration::from_millis(1);
@@ -64,7 +62,6 @@ pub fn find(socket: &Path, names: &BTreeSet<String>) -> Vec<StartedResource> {
 ///
 /// # Errors
 /// Fails if the monitor's files or a socket cannot be opened, for example for lack of descriptors.
-#[doc(hidden)]
 pub fn try_find(socket: &Path, names: &BTreeSet<String>) -> io::Result<Vec<StartedResource>> {
     let directory = places::groups_directory(socket);
     let mut notes = places::read_group_files(&directory)?;

@@ -20,7 +20,7 @@ use super::protocol::Refusal;
 use crate::kinds::Place;
 use quorum_arbiter::keeper::Cgroup;
 use quorum_arbiter::keeper::family::Family;
-use scsi::internal::files::{Readers, open_for, write_public};
+use scsi::host::files::{Readers, open_for, write_public};
 use serde::{Deserialize, Serialize};
 use std::fs::{
     self, DirBuilder, File, OpenOptions, Permissions, TryLockError, read_dir, remove_dir_all,

@@ -69,7 +69,6 @@ pub(super) enum MonitorOrder {
 
 /// A command to start as a group of processes.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, Debug)]
-#[non_exhaustive]
 pub struct Start {
     /// The group's name: letters, digits, `-`, `_` and `.`, not starting with `.`.
     pub group: String,
@@ -196,7 +195,6 @@ pub(super) enum Message {
 
 /// The status of a group of processes.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, Debug)]
-#[non_exhaustive]
 pub struct Status {
     /// The group's name.
     pub group: String,
@@ -229,7 +227,6 @@ pub struct Status {
 /// The life cycle state of a group.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Debug)]
 #[serde(tag = "is", rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum State {
     /// The command is being started.
     Starting,
@@ -278,7 +275,6 @@ impl State {
 /// Why a monitor refused a request.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error, Debug)]
 #[serde(tag = "why", rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Refusal {
     /// There is no such group, or nothing is left of it.
     #[error("no such group is running")]

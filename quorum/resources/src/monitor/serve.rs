@@ -15,12 +15,12 @@ use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFl
 use quorum_arbiter::host::now;
 use quorum_arbiter::host::panics::abort_on_panic;
 use quorum_arbiter::host::realtime::make_thread_preferred;
-use quorum_arbiter::internal::guard::Guard;
-use quorum_arbiter::internal::{descriptors, memory, oom, periodic, template};
 use quorum_arbiter::keeper::deadline::Deadline;
+use quorum_arbiter::keeper::guard::Guard;
 use quorum_arbiter::keeper::pre_exec::raise_file_limit;
 use quorum_arbiter::keeper::shared_timer::SharedTimer;
-use quorum_arbiter::keeper::{CommandUpdate, catch_sigterm};
+use quorum_arbiter::keeper::{CommandUpdate, catch_sigterm, template};
+use quorum_arbiter::process::{descriptors, memory, oom, periodic};
 use quorum_core::Instant;
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -58,7 +58,6 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A monitor's startup settings.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Settings {
     /// The socket to listen on. Its directory must exist, and must be on a file system that is
     /// cleared on reboot.
@@ -174,7 +173,6 @@ impl Monitor {
     }
 
     /// Starts a guard for the groups. The program must have that role.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_guard(mut self) -> Self {
         self.guard = Guard::start(Some(&self.deadline), |text| {

@@ -13,7 +13,7 @@ use super::sockets::{Connection, sending_to};
 use crate::monitor::outside;
 use nix::mount::{MntFlags, umount2};
 use quorum_arbiter::host::now;
-use quorum_arbiter::internal::threads;
+use quorum_arbiter::process::threads;
 use quorum_core::ids::Position;
 use quorum_host::mounts::Table;
 use rustix::fs::{Mode, OFlags, open};

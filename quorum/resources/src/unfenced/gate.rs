@@ -16,7 +16,7 @@ use quorum_arbiter::host::now;
 use quorum_arbiter::keeper::Cgroup;
 use quorum_core::Instant;
 use quorum_core::fencing::FLUSH_TIME;
-use scsi::internal::files::create_dirs;
+use scsi::host::files::create_dirs;
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::fs::{self, File};

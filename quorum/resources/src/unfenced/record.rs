@@ -7,7 +7,7 @@ use super::mounts::{self, Volume};
 use super::servers::{self, Destination};
 use quorum_core::ids::Position;
 use quorum_host::mounts::Table;
-use scsi::internal::files::{create_dirs, write_public};
+use scsi::host::files::{create_dirs, write_public};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fs::{self, File};

@@ -3,8 +3,8 @@
 use super::protocol::{Settings, read_json};
 use quorum_arbiter::keeper::deadline::Deadline;
 use quorum_core::Instant;
-use scsi::internal::files::write_public;
-use scsi::internal::lock_file;
+use scsi::host::files::write_public;
+use scsi::host::lock_file;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, DirBuilder, File};
 use std::io;

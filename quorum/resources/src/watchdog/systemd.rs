@@ -2,7 +2,7 @@
 
 use nix::sys::socket::{ControlMessage, MsgFlags, UnixAddr, sendmsg};
 use quorum_arbiter::keeper::SpawnedChild;
-use scsi::internal::files::{create_dirs, write_public};
+use scsi::host::files::{create_dirs, write_public};
 use std::fs::File;
 use std::io::{self, IoSlice, PipeWriter};
 use std::os::fd::AsRawFd;

@@ -5,11 +5,12 @@ use super::schedule::{Part, Topics, Wait};
 use super::{Context, clock};
 use quorum_api::admin::Problem;
 use quorum_arbiter::host::now;
+use quorum_core::Timed;
 use quorum_core::change::Verb;
 use quorum_core::completion::{Completion, Decision, Observations, Until};
 use quorum_core::ids::Position;
-use quorum_core::internal::{ServicePart, ServiceRequests, Timed};
 use quorum_core::node::{Answer, Node};
+use quorum_core::node::{ServicePart, ServiceRequests};
 use quorum_core::update::Reached;
 use std::collections::BTreeMap;
 
@@ -148,7 +149,7 @@ impl Observations for Proposer<'_> {
     }
 
     fn replica_has_reached(&self, position: Position) -> bool {
-        self.0.copy().reached(position) != Reached::NotYet
+        self.0.replica().reached(position) != Reached::NotYet
     }
 
     fn unmet_condition(&self) -> Option<String> {

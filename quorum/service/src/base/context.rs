@@ -102,7 +102,7 @@ impl Context {
         let random = self.random();
         Request {
             id: RequestId {
-                known: self.node.copy().position(),
+                known: self.node.replica().position(),
                 random,
             },
             who,

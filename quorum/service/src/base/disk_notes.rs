@@ -2,7 +2,7 @@
 //!
 //! Each kind of note has a file in the state directory, with one line for each disk.
 
-use quorum_arbiter::internal::threads;
+use quorum_arbiter::process::threads;
 use quorum_net::files;
 use std::collections::BTreeSet;
 use std::io;

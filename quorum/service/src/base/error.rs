@@ -18,6 +18,9 @@ pub enum ServeError {
     /// The node's key is missing, so the other nodes would not recognize it.
     #[error("this node's key is missing, so the cluster cannot identify this machine")]
     NoKey,
+    /// Groups of a cluster below the oldest supported protocol level still run on this machine.
+    #[error("groups still run here under protocol level {0}, which this qctl does not support")]
+    EarlierLevel(u32),
     /// A socket for the other nodes cannot be opened.
     #[error(transparent)]
     Comms(#[from] CommsError),

@@ -7,7 +7,7 @@ use quorum_core::arbitration::Event as DiskEvent;
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::{MembershipEvent, Stage, Suspicion};
 use quorum_core::node::{Event, Node};
-use quorum_core::resource::{News, Unit};
+use quorum_core::resource::{ResourceUpdate, Unit};
 use quorum_core::update::{Found, ReplicaMismatch};
 use std::net::SocketAddr;
 
@@ -63,7 +63,7 @@ pub(crate) fn store_event(notice: &StoreNotice) -> NewJournalEvent {
                 path.display()
             )
         }
-        StoreNotice::OlderCopy => {
+        StoreNotice::OlderReplica => {
             "this node's latest copy of the database was damaged; using the previous copy"
                 .to_owned()
         }
@@ -210,31 +210,31 @@ pub(crate) fn set_aside_event(why: ReplicaMismatch) -> NewJournalEvent {
 /// Returns the event for a state change of a local resource. A search for the group's name also
 /// finds the event.
 pub(crate) fn resource_event<'a>(
-    news: &'a News,
+    update: &'a ResourceUpdate,
     node: &str,
 ) -> Option<(&'a Unit, NewJournalEvent)> {
-    let (unit, kind, how) = match news {
-        News::Online(unit) => (unit, "resource-online", "is online".to_owned()),
-        News::Offline(unit) | News::Cleared(unit) => {
+    let (unit, kind, how) = match update {
+        ResourceUpdate::Online(unit) => (unit, "resource-online", "is online".to_owned()),
+        ResourceUpdate::Offline(unit) | ResourceUpdate::Cleared(unit) => {
             (unit, "resource-offline", "has stopped".to_owned())
         }
-        News::Failed(unit, why) | News::Failing(unit, why) => {
+        ResourceUpdate::Failed(unit, why) | ResourceUpdate::Failing(unit, why) => {
             (unit, "resource-failed", format!("has failed: {why}"))
         }
-        News::Unfit(unit, why) => (unit, "resource-failed", format!("cannot run: {why}")),
-        News::Silent(unit, what) if what.is_empty() => {
+        ResourceUpdate::Unfit(unit, why) => (unit, "resource-failed", format!("cannot run: {why}")),
+        ResourceUpdate::Silent(unit, what) if what.is_empty() => {
             (unit, "resource-left", "has not stopped cleanly".to_owned())
         }
-        News::Silent(unit, what) => (
+        ResourceUpdate::Silent(unit, what) => (
             unit,
             "resource-left",
             format!("has not stopped cleanly: {what}"),
         ),
-        News::Says(..)
-        | News::Frozen(..)
-        | News::Thawed(..)
-        | News::Ending(..)
-        | News::Ended(..) => return None,
+        ResourceUpdate::Says(..)
+        | ResourceUpdate::Frozen(..)
+        | ResourceUpdate::Thawed(..)
+        | ResourceUpdate::Ending(..)
+        | ResourceUpdate::Ended(..) => return None,
     };
     let name = format!("{}.{}", unit.group, unit.resource);
     let text = format!("{name} on {node} {how}");
@@ -301,7 +301,6 @@ pub(crate) fn node_event(event: &Event, node: &Node) -> Option<NewJournalEvent> 
                 .into(),
         ),
         Event::Unreadable { from, why } => unreadable_message_event(&name(*from), why),
-        _ => return None,
     })
 }
 
@@ -334,7 +333,6 @@ fn membership_event(
                 Suspicion::DiskSilent => {
                     "the quorum disk is not responding to this node".to_owned()
                 }
-                _ => format!("{owner} may have failed"),
             };
             new_event("suspected", &[&owner], text)
         }
@@ -349,7 +347,6 @@ fn membership_event(
             let node = name(*node);
             new_event("node-joined", &[&node], format!("{node} is a member"))
         }
-        _ => new_event("membership", &[], format!("{event:?}")),
     }
 }
 
@@ -365,9 +362,9 @@ fn database_event(found: &Found, name: impl Fn(NodeNumber) -> String) -> NewJour
         Found::WasOlder { log, .. } if log.place == 0 => {
             new_event("created", &[], "the cluster was created".into())
         }
-        Found::WasOlder { log, copy } => {
+        Found::WasOlder { log, replica } => {
             let text = format!(
-                "the quorum disk held an outdated cluster state ({log}); continuing from the newest copy of the database ({copy})"
+                "the quorum disk held an outdated cluster state ({log}); continuing from the newest copy of the database ({replica})"
             );
             new_event("restored", &[], text)
         }
@@ -384,7 +381,6 @@ fn database_event(found: &Found, name: impl Fn(NodeNumber) -> String) -> NewJour
             );
             new_event("copy-replaced", &[&node], text)
         }
-        _ => new_event("database", &[], format!("{found:?}")),
     }
 }
 

@@ -20,7 +20,7 @@ pub use quorum_api::documents::Event;
 
 use quorum_api::extensible::Fields;
 use quorum_net::files;
-use scsi::internal::files::{Readers, append_for, create_dirs};
+use scsi::host::files::{Readers, append_for, create_dirs};
 use serde_json::{Map, Value};
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
@@ -182,7 +182,7 @@ impl Journal {
 
     /// Returns a reader of the events that are logged from now on.
     #[must_use]
-    pub fn reader_from_now(&self) -> Reader {
+    pub(crate) fn reader_from_now(&self) -> Reader {
         let after = self.shared.state().last;
         self.reader(after)
     }

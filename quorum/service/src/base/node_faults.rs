@@ -12,11 +12,9 @@ use crate::base::initiators::Initiators;
 use crate::base::question::Question;
 use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, clock};
+use quorum_core::conditions::{Probe, Severity, Subject};
 use quorum_core::ids::NodeNumber;
-use quorum_core::internal::{Probe, Severity, Subject};
-use quorum_core::level::Level;
 use quorum_core::node::Message;
-use quorum_core::node::internal::Reporting;
 use quorum_core::views::Node;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -126,7 +124,7 @@ fn update_own_report(cx: &mut Context) {
             since.unwrap_or_else(|| clock().clock.wall_ms)
         });
         let report = Report {
-            incarnation: state.life.0,
+            incarnation: state.incarnation.0,
             number: last.map_or(0, |last| last.number + 1),
             since_ms: since_ms.collect(),
             faults,
@@ -211,8 +209,9 @@ pub(crate) fn unreported_peers(cx: &Context) -> impl Iterator<Item = NodeNumber>
             .get(&peer.node)
             .map(|one| one.incarnation);
         peer.member
-            && peer.life.is_some_and(|life| reported != Some(life.0))
-            && cx.node.level_of(peer.node) >= Some(Level::FOUR)
+            && peer
+                .incarnation
+                .is_some_and(|incarnation| reported != Some(incarnation.0))
     });
     unreported.map(|peer| peer.node)
 }
@@ -221,7 +220,10 @@ fn current_reports(cx: &Context) -> impl Iterator<Item = (&NodeNumber, &Report)>
     cx.node_faults.reports.iter().filter(|(node, report)| {
         **node == cx.me
             || cx.node.peer(**node).is_some_and(|peer| {
-                peer.is_there && peer.life.is_some_and(|life| life.0 == report.incarnation)
+                peer.is_there
+                    && peer
+                        .incarnation
+                        .is_some_and(|incarnation| incarnation.0 == report.incarnation)
             })
     })
 }

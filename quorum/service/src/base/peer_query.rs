@@ -20,7 +20,7 @@ use quorum_core::Instant;
 use quorum_core::change::Verb;
 use quorum_core::ids::NodeNumber;
 use quorum_core::node::Message;
-use quorum_core::times::internal::Profile;
+use quorum_core::times::Profile;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

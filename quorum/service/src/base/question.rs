@@ -19,22 +19,22 @@ pub(crate) enum Question {
     Output { group: Option<String> },
     /// Requests the node's part of a support report.
     Report,
-    /// Check the prerequisites of a group afresh. Sent to programs of level 5 or later.
+    /// Check the prerequisites of a group afresh.
     Recheck { group: String },
-    /// Reload a group that runs on the node. Sent from level 3 on.
+    /// Reload a group that runs on the node.
     Reload { group: String },
     /// Requests the results of those of the checks that run on the node, within this time.
     CheckResults {
         checks: Vec<ChangedCheck>,
         within: Duration,
     },
-    /// Ask the devices of a new power method for their status. Sent from level 3 on.
+    /// Ask the devices of a new power method for their status.
     ProbePower { words: Vec<String> },
     /// Send a test event through alerts.
     TestAlerts { alert: Option<String>, by: String },
-    /// A notification with the sender's ledger of announcements, as CBOR. Sent from level 3 on.
+    /// A notification with the sender's ledger of announcements, as CBOR.
     Alarms { ledger: Vec<u8> },
-    /// A notification with the announced conditions, as CBOR in Base64. Sent from level 4 on.
+    /// A notification with the announced conditions, as CBOR in Base64.
     Episodes { record: String },
     /// Asks whether anything on the node prevents destroying the cluster. If `stopped` is set, the
     /// node's groups must already have stopped.
@@ -43,7 +43,7 @@ pub(crate) enum Question {
     Profile,
     /// Release the disk and forget the cluster.
     End { by: String },
-    /// A notification with the groups that the sender knows to be down. Sent from level 3 on.
+    /// A notification with the groups that the sender knows to be down.
     Outages { snapshot: String },
     /// A notification with the faults that the sender has found on its host.
     NodeFaults {

@@ -13,7 +13,7 @@ use quorum_arbiter::host::now;
 use quorum_core::change::code;
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
-use quorum_core::node::internal::{Reporting, has_applied_eviction};
+use quorum_core::node::has_applied_eviction;
 use std::collections::BTreeSet;
 
 impl Context {
@@ -77,7 +77,7 @@ impl Context {
 
     /// Returns the nodes that a recovery on this machine went without, and that have not returned.
     pub(crate) fn excluded_nodes(&self) -> BTreeSet<String> {
-        let mut names = self.excluded.names(self.node.copy().database());
+        let mut names = self.excluded.names(self.node.replica().database());
         names.retain(|name| {
             let node = self.node.views().nodes.get(name);
             node.is_some_and(|one| one.number != self.me && !self.members().contains(&one.number))

@@ -35,8 +35,8 @@ impl Barriers {
 }
 
 impl Disks {
-    pub(super) fn note_barrier(&mut self, slot: Slot, news: &SlotEvent) {
-        let (SlotEvent::Event(event), Mode::Persistent) = (news, self.seat.mode) else {
+    pub(super) fn note_barrier(&mut self, slot: Slot, update: &SlotEvent) {
+        let (SlotEvent::Event(event), Mode::Persistent) = (update, self.seat.mode) else {
             return;
         };
         let barriers = &mut self.barriers;

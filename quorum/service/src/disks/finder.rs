@@ -7,13 +7,12 @@
 use crate::base::Context;
 use crate::disks::driver::recognition::{check_by_log, is_wwid};
 use crate::disks::{Disks, driver as disk};
-use quorum_arbiter::internal::setup::ExpectedDisk;
+use quorum_arbiter::setup::ExpectedDisk;
 use quorum_core::arbitration::Mode;
 use quorum_core::views::DiskPlace;
 use quorum_net::files;
-use scsi::disk::internal::has_name;
-use scsi::disk::{Disk, Identity, Purpose};
-use scsi::internal::files::create_dirs;
+use scsi::disk::{Disk, Identity, Purpose, has_name};
+use scsi::host::files::create_dirs;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;

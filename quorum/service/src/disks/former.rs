@@ -10,7 +10,7 @@ use crate::base::disk_notes::{self, DiskNotes};
 use crate::base::schedule::Wait;
 use crate::base::{Context, event_text};
 use quorum_arbiter::host::now;
-use quorum_arbiter::internal::threads;
+use quorum_arbiter::process::threads;
 use quorum_core::Instant;
 use quorum_core::views::{Cluster, DiskPlace};
 use quorum_net::hosted::DiskName;

@@ -82,10 +82,10 @@ impl Disks {
     /// Responds with each node's replica position, unless a node refused or did not reply.
     pub(crate) fn on_give_up_replies(&mut self, cx: &Context, ask: Ask, outcome: Outcome) {
         let outcome = outcome.decode(|reply| {
-            let Message::GivenUp { copy, why, .. } = reply.message else {
+            let Message::GivenUp { replica, why, .. } = reply.message else {
                 return None;
             };
-            Some(why.map_or(Ok(copy), Err))
+            Some(why.map_or(Ok(replica), Err))
         });
         let name = |node| cx.name_of(node);
         let answers = outcome.answers.into_iter();
@@ -113,9 +113,17 @@ impl Disks {
         binds: bool,
         recovered_ms: u64,
     ) {
-        let copy = cx.node.copy().position();
+        let replica = cx.node.replica().position();
         let why = self.agree_to_give_up(cx, binds, recovered_ms).err();
-        queries.send_reply(cx, from, Message::GivenUp { ticket, copy, why });
+        queries.send_reply(
+            cx,
+            from,
+            Message::GivenUp {
+                ticket,
+                replica,
+                why,
+            },
+        );
     }
 
     /// Agrees to give up the quorum disks. Writes the marker file durably before replying. Blocking

@@ -53,12 +53,11 @@ use crate::base::{Context, Event, EventSender, clock, event_text};
 use crate::disks::driver as disk;
 use quorum_arbiter::arbiter::Ownership;
 use quorum_arbiter::host::now;
-use quorum_arbiter::internal::threads;
+use quorum_arbiter::process::threads;
 use quorum_core::coordination::give_up::RecoveryCoordinator;
 use quorum_core::disks::manager::{
-    ArbiterOrder, DiskManager, LastSet, LogUpdate, Slot, SlotEvent, Start,
+    ArbiterOrder, DiskManager, LastSet, LogUpdate, Output, Slot, SlotEvent, Start,
 };
-use quorum_core::internal::outputs::DiskOutput;
 use quorum_core::node;
 use quorum_core::times::Times;
 use quorum_core::views::DiskPlace;
@@ -192,32 +191,32 @@ impl Disks {
                 self.custody.settle(&mut cx.node, clock());
                 self.custody.poll_output()
             });
-            let may_mount = node::internal::may_mount_quorum_disk(&cx.node);
+            let may_mount = cx.node.may_mount_quorum_disk();
             for one in self.slots.values() {
                 one.contender.set_may_mount(may_mount);
             }
-            let output = DiskOutput::from(output?);
-            let is_routine = matches!(output, DiskOutput::Node(_) | DiskOutput::Log(..));
+            let output = output?;
+            let is_routine = matches!(output, Output::Node(_) | Output::Log(..));
             cx.changed |= Topics::DISKS.only_if(!is_routine);
             match output {
-                DiskOutput::Node(output) => return Some(output),
+                Output::Node(output) => return Some(output),
                 // The cluster is being destroyed, so this node no longer contends for disks or
                 // writes to them.
                 _ if self.is_released => {}
-                DiskOutput::Find(slot, place) => self.spawn_disk_search(cx, slot, place),
-                DiskOutput::AtSeat(slot) => {
+                Output::Find(slot, place) => self.spawn_disk_search(cx, slot, place),
+                Output::AtSeat(slot) => {
                     if let Err(why) = self.open_slot(cx, slot, self.own_disk(cx), None) {
                         cx.journal.log_event(event_text::trouble_event("disk", why));
                     }
                 }
-                DiskOutput::Arbiter(slot, ArbiterOrder::Leave) => {
+                Output::Arbiter(slot, ArbiterOrder::Leave) => {
                     let left = self.slots.remove(&slot);
                     left.into_iter().for_each(|one| one.contender.leave());
                 }
-                DiskOutput::Claim(slot, claim) => self.with_slot(slot, |one| {
-                    one.claim(*claim, cx.node.copy().database().clone());
+                Output::Claim(slot, claim) => self.with_slot(slot, |one| {
+                    one.claim(*claim, cx.node.replica().database().clone());
                 }),
-                DiskOutput::Arbiter(slot, order) => {
+                Output::Arbiter(slot, order) => {
                     // This command may start an arbiter, whose first reservation key must include
                     // the node's current flags.
                     let marks = cx.node.key_marks(now());
@@ -229,20 +228,20 @@ impl Disks {
                         one.contender.send_arbiter_order(order);
                     });
                 }
-                DiskOutput::Log(slot, job) => self.with_slot(slot, |one| one.writer.perform(job)),
-                DiskOutput::Look(slot) => self.with_slot(slot, |one| {
+                Output::Log(slot, job) => self.with_slot(slot, |one| one.writer.perform(job)),
+                Output::Look(slot) => self.with_slot(slot, |one| {
                     one.contender
-                        .read_log_with(cx.node.copy().database().clone());
+                        .read_log_with(cx.node.replica().database().clone());
                 }),
-                DiskOutput::Uses(slot, place) => self.use_disk(cx, slot, &place),
-                DiskOutput::KeepSeat => self.write_seat(cx),
-                DiskOutput::HasReturned => {
+                Output::Uses(slot, place) => self.use_disk(cx, slot, &place),
+                Output::KeepSeat => self.write_seat(cx),
+                Output::HasReturned => {
                     cx.seat.returns = false;
                     self.write_seat(cx);
                 }
-                DiskOutput::Voters(found) => self.keep_seat_in_set(cx, &found),
-                DiskOutput::RemoveNote => giving_up::remove_give_up_marker(cx),
-                DiskOutput::Report(report) => self.report(cx, report),
+                Output::Voters(found) => self.keep_seat_in_set(cx, &found),
+                Output::RemoveNote => giving_up::remove_give_up_marker(cx),
+                Output::Report(report) => self.report(cx, report),
             }
         }
     }
@@ -276,27 +275,27 @@ impl Disks {
         &mut self,
         cx: &mut Context,
         slot: Slot,
-        news: SlotEvent,
+        update: SlotEvent,
         ownership: Option<Ownership>,
     ) {
-        let is_routine = matches!(news, SlotEvent::Log(_, LogUpdate::Durable(_)));
+        let is_routine = matches!(update, SlotEvent::Log(_, LogUpdate::Durable(_)));
         cx.changed |= Topics::DISKS.only_if(!is_routine);
-        self.note_obstacle(cx, slot, &news);
-        self.note_barrier(slot, &news);
+        self.note_obstacle(cx, slot, &update);
+        self.note_barrier(slot, &update);
         if let Some(one) = self.slots.get_mut(&slot) {
-            if let SlotEvent::Log(_, LogUpdate::Opened { incarnation, .. }) = &news {
+            if let SlotEvent::Log(_, LogUpdate::Opened { incarnation, .. }) = &update {
                 one.contender.claimed(*incarnation);
-            } else if let SlotEvent::Log(_, LogUpdate::Repaired(what)) = &news {
+            } else if let SlotEvent::Log(_, LogUpdate::Repaired(what)) = &update {
                 let disk = &one.name;
                 let text = format!("repaired damage in the log on the quorum disk {disk} ({what})");
                 cx.journal.log_event(event_text::quorum_disk_event(text));
             }
-            if ownership.is_some() || matches!(news, SlotEvent::Ended(_)) {
+            if ownership.is_some() || matches!(update, SlotEvent::Ended(_)) {
                 one.ownership = ownership;
             }
         }
         self.custody
-            .on_slot_event(&mut cx.node, clock(), slot, news);
+            .on_slot_event(&mut cx.node, clock(), slot, update);
     }
 
     fn spawn_disk_search(&self, cx: &Context, slot: Slot, place: DiskPlace) {
@@ -342,7 +341,7 @@ impl Disks {
     /// Ensures that this node's membership record names a voting disk. A machine that loses its
     /// database replica can find the cluster only through that record.
     fn keep_seat_in_set(&mut self, cx: &mut Context, found: &[(Slot, DiskPlace)]) {
-        let replica = cx.node.copy().database();
+        let replica = cx.node.replica().database();
         if let Some(set) = LastSet::after(self.last_set.as_ref(), replica) {
             self.last_set = Some(set);
             self.write_seat(cx);

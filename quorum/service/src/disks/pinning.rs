@@ -8,7 +8,7 @@ use super::Disks;
 use super::driver::recognition::{DiskRecord, shows_a_copy};
 use super::slots::OpenSlot;
 use crate::base::Context;
-use quorum_arbiter::internal::threads;
+use quorum_arbiter::process::threads;
 use quorum_core::ids::Position;
 use quorum_net::files;
 use std::cell::RefCell;
@@ -86,7 +86,7 @@ impl Disks {
         let position = if cx.seat.returns || cx.seat.without_disk {
             Position::START
         } else {
-            cx.node.copy().position()
+            cx.node.replica().position()
         };
         let name = recorded_name(cx).map(str::to_owned);
         slot.contender.recognise_by(DiskRecord {

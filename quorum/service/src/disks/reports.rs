@@ -6,10 +6,9 @@ use crate::base::{Context, event_text};
 use crate::disks::Disks;
 use quorum_arbiter::host::now;
 use quorum_core::arbitration::{Event, KeyParts, NodeNumber};
-use quorum_core::disks::internal::{LogFault, has_lost_logs, log_faults};
+use quorum_core::disks::LogFault;
 use quorum_core::disks::manager::Report;
-use quorum_core::internal::outputs::DiskReport;
-use quorum_core::node::internal::PeerWait;
+use quorum_core::node::PeerWait;
 use quorum_core::views::DiskPlace;
 use quorum_net::hosted::DiskName;
 
@@ -37,7 +36,7 @@ impl Disks {
         let needs_recovery = is_hosted
             && cx.is_seeking()
             && !self.custody.has_given_up_disks()
-            && has_lost_logs(&self.custody, &cx.node);
+            && self.custody.has_lost_logs(&cx.node);
         let all = [
             needs_recovery.then(|| of_disk(DiskDetails::LogsLost)),
             self.outage.condition(),
@@ -65,7 +64,7 @@ impl Disks {
     /// Returns whether damage keeps this node from claiming the only log. A condition says so, and
     /// the journal leaves out the failure of each attempt.
     pub(crate) fn refuses_log(&self, cx: &Context) -> bool {
-        let faults = log_faults(&self.custody, &cx.node, now());
+        let faults = self.custody.log_faults(&cx.node, now());
         matches!(faults[..], [(None, LogFault::Unrecoverable(_))])
     }
 
@@ -74,25 +73,25 @@ impl Disks {
             return;
         }
         let reports = &mut self.reports;
-        let happening = match report.into() {
-            DiskReport::Event(event) => return self.report_event(cx, &event),
-            DiskReport::Holds => {
+        let happening = match report {
+            Report::Event(event) => return self.report_event(cx, &event),
+            Report::Holds => {
                 self.obstacles.on_term_began();
                 return reports.no_disk.reset();
             }
-            DiskReport::TermOver(why) => {
+            Report::TermOver(why) => {
                 self.obstacles.on_term_ended(now());
                 event_text::term_ended_event(&why)
             }
-            DiskReport::CannotContend(why) if reports.no_disk.should_report(now(), &why) => {
+            Report::CannotContend(why) if reports.no_disk.should_report(now(), &why) => {
                 event_text::trouble_event("disk", why)
             }
-            DiskReport::LogEnded(why) => event_text::trouble_event("log", why),
-            DiskReport::HasLeftFor(place) => event_text::quorum_disk_event(format!(
+            Report::LogEnded(why) => event_text::trouble_event("log", why),
+            Report::HasLeftFor(place) => event_text::quorum_disk_event(format!(
                 "the log on this disk shows that the cluster has moved to another quorum disk, {} ({})",
                 place.name, place.wwid
             )),
-            DiskReport::NotSeen(place, why) => {
+            Report::NotSeen(place, why) => {
                 let (disk, wwid) = (place.name.clone(), place.wwid.clone());
                 let unseen = DiskDetails::NotSeen { disk, wwid, why }.about(place.short_name());
                 let text = unseen.text();
@@ -105,7 +104,7 @@ impl Disks {
                 }
                 event_text::quorum_disk_event(text)
             }
-            DiskReport::NextFails(why) if reports.move_error != why => {
+            Report::NextFails(why) if reports.move_error != why => {
                 let Some(next) = &cx.node.views().cluster.next_disk else {
                     return;
                 };
@@ -117,7 +116,7 @@ impl Disks {
                 reports.move_error = why;
                 event_text::quorum_disk_event(text)
             }
-            DiskReport::OfTheSet(place, trouble) => {
+            Report::OfTheSet(place, trouble) => {
                 reports.unseen = None;
                 let name = place.short_name();
                 event_text::quorum_disk_event(match trouble {
@@ -125,7 +124,7 @@ impl Disks {
                     None => format!("this machine can use the quorum disk {name} again"),
                 })
             }
-            DiskReport::CannotContend(_) | DiskReport::NextFails(_) => return,
+            Report::CannotContend(_) | Report::NextFails(_) => return,
         };
         cx.journal.log_event(happening);
     }

@@ -4,6 +4,7 @@ use crate::base::conditions::reported::log_damage::is_damaged;
 use crate::base::conditions::{Condition, DiskDetails, Machine};
 use quorum_api::documents;
 use quorum_api::documents::{Plan, SetDisk};
+use quorum_api::extensible::Fields;
 use quorum_core::placement::Votes;
 use quorum_core::views::{Cluster, DiskPlace, DiskSet};
 use quorum_net::hosted::DiskName;
@@ -101,13 +102,14 @@ pub(crate) fn plan_for_next_disk_loss(set: &DiskSet) -> Option<Plan> {
     let (all, needed) = (set.present.len(), set.needed());
     let healthy = set.present.iter().filter(|one| set.responds(&one.wwid));
     let left = healthy.count().saturating_sub(1);
-    (set.tolerable_failures() > 0).then(|| Plan {
+    (set.tolerable_failures() > 0).then(|| Plan::from(Fields::<Plan> {
         what: format!(
             "one of the {all} quorum disks fails ({left} still respond, and {needed} are needed)"
         ),
         groups: Vec::new(),
         absorbed: None,
-    })
+fencing: std::collections::BTreeMap::new(), conditions: Vec::new(), remarks: Vec::new(),
+    }))
 }
 
 /// Returns a disk's failure domain: the host that serves it, or its array.

@@ -34,12 +34,12 @@ impl OpenSlot {
         wwid: Option<&str>,
         inbox: EventSender,
     ) -> io::Result<Self> {
-        let report = move |news, ownership| {
-            let _ended = inbox.send(Event::Disk(slot, Box::new(news), ownership));
+        let report = move |update, ownership| {
+            let _ended = inbox.send(Event::Disk(slot, Box::new(update), ownership));
         };
         let report_log = report.clone();
         let report_log =
-            Box::new(move |ticket, news| report_log(SlotEvent::Log(ticket, news), None));
+            Box::new(move |ticket, update| report_log(SlotEvent::Log(ticket, update), None));
         let (node, rival) = (seat.node.0, Arc::default());
         Ok(Self {
             name: seat.disk.clone(),

@@ -18,7 +18,7 @@ use crate::disks::{Disks, driver as disk};
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
 use quorum_arbiter::host::now;
-use quorum_arbiter::internal::threads;
+use quorum_arbiter::process::threads;
 use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::code;

@@ -2,17 +2,16 @@
 
 use super::supervisor::Supervisor;
 use super::{Error, ErrorKind, Node};
-use crate::membership::founding::internal::found_without_aptpl;
 use crate::membership::founding::{self, Founding, LocalNode, Overwrite};
 use quorum_api::admin::AdminClient;
+use quorum_arbiter::disk::admission::{Accepted, Depth, Refusal, admit};
 use quorum_arbiter::host::node_files::Places;
-use quorum_arbiter::internal::admission::{Accepted, Depth, Refusal, admit};
 use quorum_core::arbitration::Mode;
 use quorum_core::times::Profile;
 use quorum_net::invite::Token;
 use quorum_net::seat::Seat;
 use scsi::disk::{Disk, Options};
-use scsi::internal::admission::Defect;
+use scsi::procedures::admission::Defect;
 use std::net::UdpSocket;
 use std::path::PathBuf;
 
@@ -87,10 +86,10 @@ impl Builder {
         }
         if passed.lacks_aptpl {
             let wwid = disk.identity.wwid.as_ref().unwrap_or(&disk.name);
-            found_without_aptpl(&mut new, wwid.clone()).map_err(Error::founding)?;
+            new.accept_no_aptpl(wwid.clone()).map_err(Error::founding)?;
         }
         if self.accepted.no_barrier {
-            founding::internal::found_without_barrier(&mut new);
+            new.accept_no_barrier();
         }
         let log = founding::prepare_disk(disk, new.label(), Overwrite::Nothing, &mut |_, _| {});
         new.finish(&log.map_err(unusable)?)

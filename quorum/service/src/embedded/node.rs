@@ -107,8 +107,7 @@ impl Node {
     /// was. `None` stands for an absent key, so a `value` of `None` acts like [`Self::delete`].
     ///
     /// # Errors
-    /// Refused until the cluster has protocol level 5. After [`ErrorKind::Incomplete`], the key may
-    /// have been set.
+    /// After [`ErrorKind::Incomplete`], the key may have been set.
     pub fn compare_and_set(
         &self,
         key: &str,

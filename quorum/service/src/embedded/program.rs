@@ -3,7 +3,7 @@
 use super::{Builder, Error, ErrorKind, service_role};
 use crate::roles::Role;
 use quorum_api::exit::Exit;
-use quorum_arbiter::internal::process_name;
+use quorum_arbiter::process::process_name;
 use quorum_core::views::check_name;
 use quorum_resources::kinds::custom::{self, Constructor};
 use quorum_resources::kinds::{Kind, Place, Trouble};

@@ -6,9 +6,10 @@
 use crate::runtime::Service;
 use quorum_arbiter::host::host_files;
 use quorum_arbiter::host::node_files::Places;
-use quorum_arbiter::internal::threads;
 use quorum_arbiter::keeper::default_sigchld;
-use scsi::internal::lock_file::{self, Sharing};
+use quorum_arbiter::process::threads;
+use scsi::host::lock_file;
+use scsi::host::lock_file::Sharing;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::{self, Write};

@@ -5,8 +5,8 @@
 
 use super::service_role::{ROLE, Report, STOP_TIMEOUT};
 use quorum_arbiter::host::places::HOST_FILES;
-use quorum_arbiter::internal::threads;
 use quorum_arbiter::keeper::{begin_session, unblock_signals};
+use quorum_arbiter::process::threads;
 use std::io::{self, BufRead, BufReader};
 use std::net::Shutdown;
 use std::os::fd::OwnedFd;

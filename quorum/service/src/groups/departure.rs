@@ -4,7 +4,7 @@
 use super::adoption::Adoption;
 use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, clock};
-use quorum_core::node::internal::has_applied_eviction;
+use quorum_core::node::has_applied_eviction;
 
 #[derive(Default)]
 pub(crate) struct Departure {

@@ -2,8 +2,8 @@
 //! start changes metadata on a disk.
 
 use quorum_core::change::Verb;
+use quorum_core::data_disks::VOLUME_GROUP;
 use quorum_core::kinds::TypeFacts;
-use quorum_core::resource::internal::VOLUME_GROUP;
 use quorum_core::views::Views;
 use std::collections::BTreeSet;
 

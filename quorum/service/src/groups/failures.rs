@@ -8,7 +8,6 @@
 use crate::base::journal::NewJournalEvent;
 use crate::base::{Context, event_text};
 use quorum_core::database::{Effect, Transaction};
-use quorum_core::node::internal::Reporting;
 use quorum_core::resource::{GroupStage, State};
 use std::collections::BTreeSet;
 

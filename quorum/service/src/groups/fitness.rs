@@ -29,19 +29,18 @@ use checker::Checker;
 use files::FileWatcher;
 use plain_programs::PlainPrograms;
 use quorum_arbiter::host::now;
+use quorum_core::data_disks::groups_with_changed_records;
 use quorum_core::kinds::TypeFacts;
-use quorum_core::resource::internal::groups_with_changed_records;
 use quorum_core::views::{Group, Resource, Views};
 use quorum_core::{Instant, SharedMap};
 use quorum_resources::kinds::{HostFacts, Place};
 use quorum_resources::launch::{self, Launch};
 use std::collections::BTreeSet;
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 /// Interval at which missing prerequisites are rechecked, even if no change is reported.
 const MISSING_RECHECK_INTERVAL: Duration = Duration::from_secs(5);

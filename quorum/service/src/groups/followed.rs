@@ -28,15 +28,10 @@ use crate::base::node_faults::{NodeFault, Reporter};
 use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, EventSender, clock, event_text};
 use baselines::Baselines;
-use quorum_core::internal::Timed;
-use quorum_core::internal::{ServicePart, ServiceRequests};
-use quorum_core::node::Answer;
-use quorum_core::node::internal::Reporting;
-use quorum_core::resource::internal::followed::{
-    Action, Reading, Request, Tracker, poll_files, stored_files, unstored,
-};
-use quorum_core::resource::internal::{StepAnswer, StepId, Stepping};
-use quorum_core::resource::{News, State, Unit};
+use quorum_core::Timed;
+use quorum_core::followed::{Action, Reading, Request, Tracker, stored_files, unstored};
+use quorum_core::node::{Answer, ServicePart, ServiceRequests};
+use quorum_core::resource::{ResourceUpdate, State, StepAnswer, StepId, Stepping, Unit};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io;
@@ -87,7 +82,7 @@ impl Follower {
                 .retain(|(group, name), worker| worker.paths == paths_of(cx, group, name));
             self.baselines.prune(cx.node.views());
         }
-        let mut has_changed = poll_files(&mut cx.node, clock(), &mut self.tracker);
+        let mut has_changed = cx.node.poll_files(clock(), &mut self.tracker);
         while let Some((unit, action)) = self.tracker.poll_output() {
             match action {
                 Action::Read { is_final } => {
@@ -99,7 +94,7 @@ impl Follower {
                 Action::SaveBaseline(files) => drop(self.submit(cx, &unit, Job::Baseline(files))),
                 Action::Ask(kind, update) => {
                     let (who, reason) = (cx.name_of(cx.me), update.describe(&unit));
-                    let verb = update.into_verb(cx.node.views(), &unit);
+                    let verb = update.into_verb(&unit);
                     let request = cx.new_request(verb, who, reason, false, None);
                     let ticket = cx
                         .node
@@ -139,7 +134,7 @@ impl Follower {
     pub(super) fn begin_restore(&mut self, cx: &Context, id: &StepId) -> StepAnswer {
         let unit = &id.unit;
         let (group, name) = (&unit.group, &unit.resource);
-        let Some(stored) = stored_files(cx.node.copy().database(), group, name) else {
+        let Some(stored) = stored_files(cx.node.replica().database(), group, name) else {
             return StepAnswer::NotNeeded;
         };
         let view = cx.node.views().groups.get(group);
@@ -211,8 +206,8 @@ impl Follower {
             };
             let why = self.failures.get(name);
             let text = why.map(|why| format!("its files are not being replicated: {why}"));
-            let news = News::Says(unit, text.unwrap_or_default());
-            cx.node.on_monitor_event(clock(), news);
+            let update = ResourceUpdate::Says(unit, text.unwrap_or_default());
+            cx.node.on_monitor_event(clock(), update);
         }
         let faults = self.failures.clone().into_iter();
         let faults = faults.map(|((group, resource), why)| Fault {

@@ -3,7 +3,7 @@
 
 use quorum_core::SharedMap;
 use quorum_core::views::Group;
-use scsi::internal::files::{create_dirs, write_public};
+use scsi::host::files::{create_dirs, write_public};
 use std::collections::BTreeSet;
 use std::fs::{read_dir, remove_file};
 use std::io::{self, ErrorKind};

@@ -33,8 +33,8 @@ use monitors::MonitorEvent;
 use monitors::Monitors;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
-use quorum_core::resource::{News, Order};
-use quorum_resources::kinds::internal::ParameterUpdates;
+use quorum_core::resource::{Order, ResourceUpdate};
+use quorum_resources::kinds::ParameterUpdates;
 use rights::Rights;
 use std::collections::BTreeMap;
 
@@ -134,22 +134,24 @@ impl Resources {
             }
             MonitorEvent::FoundSome(found) => cx.node.on_partial_inventory(clock(), found),
             MonitorEvent::Found(found) => cx.node.on_final_inventory(clock(), found),
-            MonitorEvent::News(news) => {
-                report_resource_event(cx, self, &news);
-                if let News::Failed(unit, _) | News::Failing(unit, _) | News::Unfit(unit, _) = &news
+            MonitorEvent::ResourceUpdate(update) => {
+                report_resource_event(cx, self, &update);
+                if let ResourceUpdate::Failed(unit, _)
+                | ResourceUpdate::Failing(unit, _)
+                | ResourceUpdate::Unfit(unit, _) = &update
                 {
                     self.fitness.on_group_failure(&unit.group);
                 }
-                if let News::Online(unit) = &news {
+                if let ResourceUpdate::Online(unit) = &update {
                     self.storage.on_resource_online(&unit.group);
                 }
-                let group = news.group().to_owned();
+                let group = update.group().to_owned();
                 self.failures.update(cx, &group);
-                cx.node.on_monitor_event(clock(), news);
+                cx.node.on_monitor_event(clock(), update);
                 self.failures.update(cx, &group);
             }
-            MonitorEvent::Unlogged(news) => cx.node.on_monitor_event(clock(), news),
-            MonitorEvent::LogOnly(news) => report_resource_event(cx, self, &news),
+            MonitorEvent::Unlogged(update) => cx.node.on_monitor_event(clock(), update),
+            MonitorEvent::LogOnly(update) => report_resource_event(cx, self, &update),
             MonitorEvent::Hung(units, why) => {
                 cx.journal
                     .log_event(event_text::hung_monitor_event(&units, why));

@@ -11,9 +11,9 @@ use backstop::Backstop;
 use links::{COMMON_MONITOR, ConnectedMonitors, LinkEvent, LinkMessage, Links};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
+use quorum_core::conditions::Probe;
 use quorum_core::ids::Position;
-use quorum_core::internal::Probe;
-use quorum_core::resource::{Found, News, Order, Spec, State, Unit};
+use quorum_core::resource::{Found, Order, ResourceUpdate, Spec, State, Unit};
 use quorum_core::times::ClusterTimes;
 use quorum_resources::monitor::{
     Client, ClientError, MonitorUpdate, Program, Refusal, Start, State as MonitorState, Status,
@@ -53,7 +53,7 @@ pub(crate) enum MonitorEvent {
     /// Like `FoundSome`, for the last monitor to reply.
     Found(Vec<Found>),
     /// An update about a resource or a group.
-    News(News),
+    ResourceUpdate(ResourceUpdate),
     /// The supervisor killed a hung monitor. Contains the monitor's resources and a message for the
     /// operator.
     Hung(Vec<Unit>, String),
@@ -63,9 +63,9 @@ pub(crate) enum MonitorEvent {
     /// An error message for the operator.
     Error(String),
     /// An update that the node no longer needs, but that is logged for the operator.
-    LogOnly(News),
+    LogOnly(ResourceUpdate),
     /// An update that only the node needs.
-    Unlogged(News),
+    Unlogged(ResourceUpdate),
 }
 
 enum SupervisorEvent {
@@ -331,16 +331,15 @@ impl Supervisor {
 
     fn on_link_event(&mut self, monitor: &str, event: LinkEvent) {
         match event {
-            LinkEvent::News(MonitorUpdate::Changed(status)) => {
+            LinkEvent::ResourceUpdate(MonitorUpdate::Changed(status)) => {
                 self.backstop.observe(monitor, &status);
                 self.on_status(&status);
             }
-            LinkEvent::News(MonitorUpdate::Gone) => {
+            LinkEvent::ResourceUpdate(MonitorUpdate::Gone) => {
                 let why = "the monitor exited; starting a new one".into();
                 (self.emit)(MonitorEvent::Error(why));
                 self.links.reconnect(monitor);
             }
-            LinkEvent::News(_) => {}
             LinkEvent::Unreachable(why) => {
                 (self.emit)(MonitorEvent::Error(format!(
                     "cannot reach the monitor: {why}"
@@ -415,8 +414,7 @@ impl Supervisor {
                 | MonitorState::Frozen
                 | MonitorState::Ended { .. }
                 | MonitorState::NotStarted { .. }
-                | MonitorState::Other
-                | _ => State::Online,
+                | MonitorState::Other => State::Online,
             };
             tracked.frozen = matches!(status.state, MonitorState::Frozen | MonitorState::Freezing);
             if state == State::Starting {
@@ -425,7 +423,11 @@ impl Supervisor {
             }
             // A migration step reports its outcome only once, as a status message.
             if quorum_core::migration::group_of_side(&unit.group).is_some() {
-                messages.extend(status.said.map(|text| News::Says(unit.clone(), text)));
+                messages.extend(
+                    status
+                        .said
+                        .map(|text| ResourceUpdate::Says(unit.clone(), text)),
+                );
             }
             found.push(Found {
                 unit,
@@ -441,8 +443,8 @@ impl Supervisor {
         } else {
             (self.emit)(MonitorEvent::FoundSome(found));
         }
-        for news in messages {
-            (self.emit)(MonitorEvent::News(news));
+        for update in messages {
+            (self.emit)(MonitorEvent::ResourceUpdate(update));
         }
     }
 
@@ -506,7 +508,9 @@ impl Supervisor {
             Order::Stop(unit, within) => {
                 let name = name_of(&unit);
                 let Some(tracked) = self.units.get_mut(&name) else {
-                    return (self.emit)(MonitorEvent::News(News::Offline(unit)));
+                    return (self.emit)(MonitorEvent::ResourceUpdate(ResourceUpdate::Offline(
+                        unit,
+                    )));
                 };
                 tracked.last_order = LastOrder::Stop;
                 tracked.stop_within = within;
@@ -534,16 +538,22 @@ impl Supervisor {
                 if late {
                     // The lease had expired when the command arrived. The next lease thaws the
                     // group.
-                    (self.emit)(MonitorEvent::News(News::Frozen(group, assignment)));
+                    (self.emit)(MonitorEvent::ResourceUpdate(ResourceUpdate::Frozen(
+                        group, assignment,
+                    )));
                 }
             }
             Order::End(group, assignment) => {
                 let names = self.unit_names_of(&group, assignment);
                 let mut units = names.iter().filter_map(|name| self.units.get(name));
                 if names.is_empty() {
-                    (self.emit)(MonitorEvent::News(News::Ended(group, assignment)));
+                    (self.emit)(MonitorEvent::ResourceUpdate(ResourceUpdate::Ended(
+                        group, assignment,
+                    )));
                 } else if units.all(TrackedUnit::is_inert) {
-                    (self.emit)(MonitorEvent::News(News::Ending(group, assignment)));
+                    (self.emit)(MonitorEvent::ResourceUpdate(ResourceUpdate::Ending(
+                        group, assignment,
+                    )));
                 }
                 for name in names {
                     if let Some(tracked) = self.units.get_mut(&name) {
@@ -586,7 +596,7 @@ impl Supervisor {
                 && (tracked.last_order, tracked.frozen) == (LastOrder::Run, false)
             {
                 if tracked.starting.is_none() {
-                    (self.emit)(MonitorEvent::News(News::Online(unit)));
+                    (self.emit)(MonitorEvent::ResourceUpdate(ResourceUpdate::Online(unit)));
                 }
                 return;
             }
@@ -595,7 +605,11 @@ impl Supervisor {
         let start =
             match build_start_request(&unit, spec, &self.context, self.links.common_deadline()) {
                 Ok(start) => start,
-                Err(why) => return (self.emit)(MonitorEvent::News(News::Failed(unit, why.0))),
+                Err(why) => {
+                    return (self.emit)(MonitorEvent::ResourceUpdate(ResourceUpdate::Failed(
+                        unit, why.0,
+                    )));
+                }
             };
         let monitor = if spec.own_monitor {
             let number = crc32fast::hash(name.as_bytes());
@@ -667,7 +681,10 @@ impl Supervisor {
         }
         for (name, why) in refused {
             if let Some(tracked) = self.units.remove(&name) {
-                (self.emit)(MonitorEvent::News(News::Failed(tracked.unit, why)));
+                (self.emit)(MonitorEvent::ResourceUpdate(ResourceUpdate::Failed(
+                    tracked.unit,
+                    why,
+                )));
             }
         }
     }
@@ -727,7 +744,9 @@ impl Supervisor {
             }
         }
         for (group, assignment) in lost {
-            (self.emit)(MonitorEvent::News(News::Frozen(group, assignment)));
+            (self.emit)(MonitorEvent::ResourceUpdate(ResourceUpdate::Frozen(
+                group, assignment,
+            )));
         }
     }
 

@@ -4,16 +4,21 @@ use super::{Resources, followed, guests};
 use crate::base::Context;
 use crate::base::event_text::resource_event;
 use quorum_arbiter::host::now;
-use quorum_core::resource::{News, State};
+use quorum_core::resource::{ResourceUpdate, State};
 
 /// Logs a state change of a local resource, with the operation that caused it and its duration.
-pub(crate) fn report_resource_event(cx: &Context, resources: &mut Resources, news: &News) {
-    let awaits_check = matches!(news, News::Online(unit) if cx.node.awaits_health_check(unit));
-    if awaits_check || guests::report_migration(cx, news) {
+pub(crate) fn report_resource_event(
+    cx: &Context,
+    resources: &mut Resources,
+    update: &ResourceUpdate,
+) {
+    let awaits_check =
+        matches!(update, ResourceUpdate::Online(unit) if cx.node.awaits_health_check(unit));
+    if awaits_check || guests::report_migration(cx, update) {
         return;
     }
     let name = cx.name_of(cx.me);
-    let Some((unit, mut happening)) = resource_event(news, &name) else {
+    let Some((unit, mut happening)) = resource_event(update, &name) else {
         return;
     };
     let details = &mut happening.details;
@@ -21,7 +26,7 @@ pub(crate) fn report_resource_event(cx: &Context, resources: &mut Resources, new
         .pending_since
         .remove(&(unit.group.clone(), unit.resource.clone()));
     // A monitor repeats `Online` with each new status message of the resource.
-    let is_repeated = matches!(news, News::Online(_))
+    let is_repeated = matches!(update, ResourceUpdate::Online(_))
         && followed::local_resource_state(cx, unit) == Some(&State::Online);
     if is_repeated && ordered_at.is_none() {
         return;

@@ -12,9 +12,8 @@ use quorum_api::published::{self, Assigned, Notice, fence};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::Position;
-use quorum_core::node::internal::thaws_on_promises;
 use quorum_core::views::{Group, Views};
-use scsi::internal::files::{Readers, create_dirs, open_for};
+use scsi::host::files::{Readers, create_dirs, open_for};
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind};
@@ -125,7 +124,7 @@ impl Rights {
     /// Updates the published files from the database replica before a resource starts or stops. The
     /// resource then sees the notice that applies to it.
     pub(super) fn publish_before_order(&mut self, cx: &Context) {
-        if self.written != Some(cx.node.copy().position()) {
+        if self.written != Some(cx.node.replica().position()) {
             self.invalidate();
         }
         self.publish(cx);
@@ -140,9 +139,9 @@ impl Rights {
         if self.is_trusted && self.written.is_none() {
             let own = cx.node.name_of(cx.me).unwrap_or_default();
             published = self.write_groups(groups_assigned_to(own, cx.node.views()));
-            self.written = published.is_ok().then(|| cx.node.copy().position());
+            self.written = published.is_ok().then(|| cx.node.replica().position());
         }
-        let is_current = lease.acts(now) || self.is_trusted && thaws_on_promises(&cx.node, now);
+        let is_current = lease.acts(now) || self.is_trusted && cx.node.thaws_on_promises(now);
         let published = published.and_then(|()| self.prolong(now, lease.runs_until, is_current));
         let had_failed = std::mem::replace(&mut self.has_failed, published.is_err());
         if let (Err(why), false) = (published, had_failed) {

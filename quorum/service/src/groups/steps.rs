@@ -4,8 +4,7 @@ use super::Resources;
 use crate::base::{Context, Event, clock, event_text};
 use crate::secrets::Secrets;
 use quorum_arbiter::host::now;
-use quorum_core::resource::internal::{Step, StepAnswer, StepId, StepOutput, Stepping};
-use quorum_core::resource::{News, Spec};
+use quorum_core::resource::{ResourceUpdate, Spec, Step, StepAnswer, StepId, StepOutput, Stepping};
 
 impl Resources {
     /// Executes or logs one output of the runner.
@@ -65,15 +64,15 @@ impl Resources {
     }
 
     fn log_failed_start(&mut self, cx: &Context, id: StepId, why: String) {
-        let news = News::Failed(id.unit, why);
-        if !super::guests::report_migration(cx, &news)
-            && let Some((_, mut event)) = event_text::resource_event(&news, &cx.name_of(cx.me))
+        let update = ResourceUpdate::Failed(id.unit, why);
+        if !super::guests::report_migration(cx, &update)
+            && let Some((_, mut event)) = event_text::resource_event(&update, &cx.name_of(cx.me))
         {
             event.details.insert("task".into(), "start".into());
             cx.journal.log_event(event);
         }
         self.data_disks.on_monitor_event(cx);
-        self.fitness.on_group_failure(news.group());
-        self.failures.update(cx, news.group());
+        self.fitness.on_group_failure(update.group());
+        self.failures.update(cx, update.group());
     }
 }

@@ -2,8 +2,7 @@
 
 use crate::base::{Context, clock};
 use quorum_core::change::{Change, Verb};
-use quorum_core::internal::{Advice, defeated_tolerances};
-use quorum_core::node::internal::Reporting;
+use quorum_core::placement::{Advice, defeated_tolerances};
 use quorum_core::views::Views;
 
 const SETTING: &str = "tolerate_s";
@@ -20,9 +19,9 @@ pub(crate) fn remarks(cx: &Context, verb: &Verb) -> Vec<String> {
     if !sets_tolerance {
         return Vec::new();
     }
-    let (database, seen) = (cx.node.copy().database(), cx.node.node_facts(clock().at));
+    let (database, seen) = (cx.node.replica().database(), cx.node.node_facts(clock().at));
     // The owner reports a refusal itself.
-    let effects = seen.validate(&Change::from(verb.clone()), database, database.position());
+    let effects = Change::from(verb.clone()).validate(database, &seen, database.position());
     let after = database.with(&effects.unwrap_or_default());
     remarks_between(database.views(), after.views())
 }

@@ -4,13 +4,10 @@ use super::{Recorder, scene};
 use crate::base::Context;
 use crate::base::client::{Ask, not_found_error};
 use crate::base::journal::time_text;
-use quorum_api::admin::Problem;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{GetHistory, GroupHistory, History, Outage, OutagePhase};
 use quorum_core::database::Database;
-use quorum_core::history::internal::{explained_cause, parent_ledger};
-use quorum_core::history::{Entry, Ledger, Precision, Update};
-use quorum_core::level::Level;
+use quorum_core::history::{Entry, Ledger, Precision, Update, explained_cause};
 use quorum_core::views::configured_name;
 use std::collections::BTreeMap;
 
@@ -28,10 +25,6 @@ impl Recorder {
 
     pub(crate) fn show(&self, cx: &Context, ask: Ask, request: &GetHistory) {
         let (views, only) = (cx.node.views(), request.group.as_ref());
-        if let Err(refusal) = views.cluster.require_level(Level::THREE, "the history") {
-            let problem = Problem::new(refusal.code, refusal.text, "qctl cluster upgrade");
-            return ask.reply.fail(problem);
-        }
         if let Some(group) = only.filter(|group| views.configured_group(group).is_none()) {
             return ask.reply.fail(not_found_error("group", group));
         }
@@ -39,7 +32,7 @@ impl Recorder {
         let mut ongoing = self.tracker.all_ongoing(&scene);
         let only = only.cloned();
         let (database, now_ms) = (scene.database.reader_snapshot(), scene.wall_ms);
-        ask.reply.look(move || {
+        ask.reply.answer_in_background(move || {
             let names = database.views().groups.keys().filter(|name| {
                 only.as_ref()
                     .is_none_or(|only| only == *name || only == configured_name(name))
@@ -62,7 +55,13 @@ impl Recorder {
                 }
             }
             let parents = instances.into_iter().map(|(name, (ledgers, are_down))| {
-                group_history(&database, name, &parent_ledger(&ledgers), are_down, now_ms)
+                group_history(
+                    &database,
+                    name,
+                    &Ledger::intersection(&ledgers),
+                    are_down,
+                    now_ms,
+                )
             });
             History::from(Fields::<History> {
                 groups,

@@ -4,7 +4,8 @@
 //! file, which only makes a bound wider.
 
 use minicbor::{Decode, Encode};
-use quorum_arbiter::internal::files::{self, DEFAULT_MODE};
+use quorum_arbiter::host::files;
+use quorum_arbiter::host::files::DEFAULT_MODE;
 use quorum_core::history::{Downtime, LatencyLog, Snapshot, Update};
 use quorum_core::wire;
 use std::fs::{self, File};

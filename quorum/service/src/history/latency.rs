@@ -66,7 +66,8 @@ impl LatencyMeter {
             return;
         }
         let peer = cx.node.peer(from);
-        let Some((incarnation, is_member)) = peer.and_then(|one| Some((one.life?, one.member)))
+        let Some((incarnation, is_member)) =
+            peer.and_then(|one| Some((one.incarnation?, one.member)))
         else {
             return;
         };

@@ -19,20 +19,15 @@ use own_losses::OwnLosses;
 use quorum_arbiter::host::now;
 use quorum_core::change::Verb;
 use quorum_core::health_check::CheckOutput;
-use quorum_core::history::internal::{self, LossCause, Scene, Tracker};
-use quorum_core::history::{ROOT, Update};
+use quorum_core::history::{LossCause, ROOT, Scene, Tracker, Update, follow};
 use quorum_core::ids::NodeNumber;
-use quorum_core::internal::Timed;
-use quorum_core::internal::{ServicePart, ServiceRequests};
-use quorum_core::level::Level;
-use quorum_core::node::{Answer, Message, Node};
-use quorum_core::resource::News;
-use quorum_core::resource::internal::{Step, StepOutput};
+use quorum_core::node::{Answer, Message, Node, ServicePart, ServiceRequests};
+use quorum_core::resource::{ResourceUpdate, Step, StepOutput};
 use quorum_core::times::ClusterTimes;
 use quorum_core::views::configured_name;
-use quorum_core::{Instant, wire};
+use quorum_core::{Instant, Timed, wire};
 use quorum_net::seat::Seat;
-use quorum_resources::kinds::internal::is_process_exit;
+use quorum_resources::kinds::is_process_exit;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
@@ -119,14 +114,16 @@ impl Recorder {
     /// Records the current lease and owner, by which later outages are dated. Returns whether this
     /// part must run.
     pub(crate) fn follow_lease(&mut self, cx: &Context, at: Instant) -> bool {
-        internal::follow(&mut self.tracker, &cx.node, at);
-        self.own_losses.observe(cx, at) || internal::needs_observation(&self.tracker)
+        follow(&mut self.tracker, &cx.node, at);
+        self.own_losses.observe(cx, at) || self.tracker.has_changed()
     }
 
     /// Records a monitor's event before the node handles it.
     pub(crate) fn on_monitor_event(&mut self, cx: &Context, event: &MonitorEvent) {
-        if let MonitorEvent::News(
-            News::Failed(unit, why) | News::Failing(unit, why) | News::Unfit(unit, why),
+        if let MonitorEvent::ResourceUpdate(
+            ResourceUpdate::Failed(unit, why)
+            | ResourceUpdate::Failing(unit, why)
+            | ResourceUpdate::Unfit(unit, why),
         ) = event
         {
             let is_exit = is_process_exit(why);
@@ -174,7 +171,7 @@ impl Recorder {
     }
 
     pub(crate) fn on_reconnected(&mut self, node: NodeNumber) {
-        internal::on_reconnected(&mut self.tracker, node);
+        self.tracker.on_reconnected(node);
     }
 
     /// Handles another node's snapshot, which is CBOR in Base64.
@@ -207,7 +204,7 @@ impl Recorder {
         let groups = u32::try_from(views.groups.len()).unwrap_or(u32::MAX);
         self.next_snapshot = at + SNAPSHOT_DELAY_PER_GROUP * groups;
         let to = Vec::from_iter(std::mem::take(&mut self.uninformed));
-        if !to.is_empty() && views.cluster.has_level(Level::THREE) {
+        if !to.is_empty() {
             let snapshot = BASE64.encode(&wire::to_bytes(&snapshot));
             let question = serde_json::to_vec(&Question::Outages { snapshot }).unwrap_or_default();
             cx.send(
@@ -274,7 +271,7 @@ impl Part for Recorder {
             events::log_freeze(cx, &group, is_frozen);
         }
         self.uninformed
-            .extend(internal::take_recipients(&mut self.tracker, &cx.node));
+            .extend(self.tracker.take_recipients(&cx.node));
         if self.tracker.take_should_save() {
             self.next_save = at;
         }
@@ -302,5 +299,5 @@ impl Part for Recorder {
 }
 
 fn scene(me: NodeNumber, node: &Node) -> Scene<'_> {
-    internal::scene(me, node, clock())
+    quorum_core::history::scene(me, node, clock())
 }

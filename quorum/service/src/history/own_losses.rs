@@ -2,10 +2,8 @@
 
 use crate::base::Context;
 use quorum_core::Instant;
-use quorum_core::history::Downtime;
-use quorum_core::history::internal::LossCause;
+use quorum_core::history::{Downtime, LossCause};
 use quorum_core::ids::NodeNumber;
-use quorum_core::level::Level;
 use quorum_core::node::Node;
 
 pub(super) struct OwnLosses {
@@ -60,8 +58,7 @@ impl OwnLosses {
         };
         let last_ms = last_loss_ms(&cx.node, cx.me);
         let is_new = std::mem::replace(&mut self.known_ms, last_ms) != last_ms;
-        let may_record = is_new && cx.node.views().cluster.has_level(Level::SIX);
-        let loss = last_ms.filter(|_| may_record).map(|at_ms| (at_ms, cause));
+        let loss = last_ms.filter(|_| is_new).map(|at_ms| (at_ms, cause));
         self.unrecorded = loss.or(self.unrecorded);
         loss.is_some()
     }

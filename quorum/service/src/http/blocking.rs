@@ -1,6 +1,6 @@
 //! Runs blocking work for asynchronous tasks.
 
-use quorum_arbiter::internal::threads;
+use quorum_arbiter::process::threads;
 use std::io;
 
 /// Runs `work` on a new thread. Tokio's `spawn_blocking` would panic if no thread can be started.

@@ -18,7 +18,7 @@ use quorum_api::requests::{
     self, GetDescription, GetMetrics, ROUTES, Request, Route, match_path, openapi,
 };
 use quorum_arbiter::host::now;
-use quorum_arbiter::internal::threads;
+use quorum_arbiter::process::threads;
 use quorum_core::change::code;
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -71,10 +71,7 @@ impl Target {
                     what,
                     "use GET to read and POST to make changes",
                 );
-                let refusal = Refusal::from(problem);
-                return Err(
-                    refusal.with_versioned_status(is_versioned, StatusCode::METHOD_NOT_ALLOWED)
-                );
+                return Err(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, problem));
             }
         };
         Ok(Self {
@@ -83,12 +80,12 @@ impl Target {
             is_versioned,
             query: address::query(&head.uri),
             within: client_timeout(&head.headers),
-            wants_prometheus: is_versioned && accepts_prometheus(&head.headers),
+            wants_prometheus: accepts_prometheus(&head.headers),
         })
     }
 
     /// Treats `/metrics`, which Prometheus scrapes by default, as `/v1/metrics` in its text format.
-    /// Only HTTPS has this alias, because that path returns JSON on the Unix socket.
+    /// Only HTTPS has this alias, because version 0.1.6 asks the Unix socket for JSON there.
     pub(super) fn with_scrape_alias(mut self) -> Self {
         if !self.is_versioned && self.is::<GetMetrics>() {
             (self.is_versioned, self.wants_prometheus) = (true, true);
@@ -130,15 +127,11 @@ impl Target {
 }
 
 /// Reads a body of at most `bytes_max` bytes. A body that announces more is rejected unread.
-pub(super) async fn read_body(
-    target: &Target,
-    body: Incoming,
-    bytes_max: usize,
-) -> Result<Bytes, Refusal> {
+pub(super) async fn read_body(body: Incoming, bytes_max: usize) -> Result<Bytes, Refusal> {
     let too_long = || {
         let message = format!("the request exceeds the limit of {bytes_max} bytes");
-        let refusal = Refusal::from(Problem::new(code::USAGE, message, "send a smaller request"));
-        refusal.with_versioned_status(target.is_versioned, StatusCode::PAYLOAD_TOO_LARGE)
+        let problem = Problem::new(code::USAGE, message, "send a smaller request");
+        Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, problem)
     };
     if body.size_hint().lower() > bytes_max as u64 {
         return Err(too_long());
@@ -239,7 +232,7 @@ impl Intake {
         target: Target,
         body: Bytes,
     ) -> Result<Response<ResponseBody>, Refusal> {
-        if target.is_versioned && target.routes().next().is_none() {
+        if target.routes().next().is_none() {
             return Err(Target::not_found());
         }
         let throttle = if who.is_operator() {
@@ -267,7 +260,6 @@ impl Intake {
             },
             body,
             ingress,
-            is_versioned: target.is_versioned,
             wants_prometheus: target.wants_prometheus,
             consent: None,
         };
@@ -291,9 +283,11 @@ impl Intake {
         };
         let answered = answered.map(|response| with_freshness(response, freshness.get()));
         answered.map_err(|problem| {
-            let is_forbidden = lacks_rights && problem.code == code::REFUSED;
-            Refusal::from(problem)
-                .with_versioned_status(target.is_versioned && is_forbidden, StatusCode::FORBIDDEN)
+            if lacks_rights && problem.code == code::REFUSED {
+                Refusal::new(StatusCode::FORBIDDEN, problem)
+            } else {
+                problem.into()
+            }
         })
     }
 }

@@ -2,9 +2,9 @@
 
 mod blocking;
 pub mod console;
+pub mod fuzzing;
 mod https;
 mod intake;
-pub mod internal;
 mod linger;
 mod response;
 mod server;

@@ -24,16 +24,6 @@ impl Refusal {
         Self { status, problem }
     }
 
-    /// Uses the more precise `status` under `/v1`. The unversioned paths keep the status that
-    /// earlier releases returned.
-    pub(super) fn with_versioned_status(self, is_versioned: bool, status: StatusCode) -> Self {
-        if is_versioned {
-            Self { status, ..self }
-        } else {
-            self
-        }
-    }
-
     pub(super) fn into_response(self) -> Response<ResponseBody> {
         let mut response = document_response(&Failed {
             error: self.problem,

@@ -16,7 +16,7 @@ use quorum_api::admin::Problem;
 use quorum_api::requests::{Caller, LogIn, LogOut, May, WhoAmI};
 use quorum_core::change::code;
 use quorum_net::{files, runtime};
-use scsi::internal::files::create_dirs;
+use scsi::host::files::create_dirs;
 use std::convert::Infallible;
 use std::fs::Permissions;
 use std::io;
@@ -219,7 +219,7 @@ async fn handle_request(
         more if more > REQUEST_BYTES_MAX && is_operator(uid) => more,
         _ => REQUEST_BYTES_MAX,
     };
-    let body = read_body(&target, body, bytes_max).await?;
+    let body = read_body(body, bytes_max).await?;
     let name = connection
         .name
         .get_or_init(|| format_user_at_node(uid, connection.node));

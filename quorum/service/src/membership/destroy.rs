@@ -10,12 +10,11 @@ use quorum_api::admin::{Outcome, Problem};
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{DestroyCluster, Destruction};
 use quorum_arbiter::host::now;
+use quorum_core::Timed;
 use quorum_core::arbitration::Event;
-use quorum_core::coordination::destroy::{Destroy, Reply};
+use quorum_core::coordination::destroy::{Destroy, Reply, Step};
 use quorum_core::coordination::{Failure, Query, Replies};
 use quorum_core::disks::manager::{Slot, SlotEvent};
-use quorum_core::internal::Timed;
-use quorum_core::internal::outputs::DestroyStep;
 
 /// The state machine, and the handles for its deferred replies.
 #[derive(Default)]
@@ -68,13 +67,13 @@ impl DestroyDriver {
         let confirmed = ask.read().is_ok_and(|request: DestroyCluster| request.yes);
         let facts = cx.facts();
         let step = self.machine.on_replies(now(), &facts, confirmed, &replies);
-        match step.map(DestroyStep::from) {
-            Ok(DestroyStep::Preview) => ask.reply.answer(destruction_document(cx, false)),
-            Ok(DestroyStep::End(query)) => {
+        match step {
+            Ok(Step::Preview) => ask.reply.answer(destruction_document(cx, false)),
+            Ok(Step::End(query)) => {
                 let by = ask.who.name.clone();
                 start_query(cx, queries, ask, &query, &Question::End { by });
             }
-            Ok(DestroyStep::DeferResponse(result)) => {
+            Ok(Step::DeferResponse(result)) => {
                 let result = result.map_err(|failure| Problem {
                     outcome: Outcome::Done,
                     ..failure.into()
@@ -112,9 +111,9 @@ impl DestroyDriver {
         }
     }
 
-    pub(crate) fn on_disk_update(&mut self, slot: Slot, news: &SlotEvent) {
+    pub(crate) fn on_disk_update(&mut self, slot: Slot, update: &SlotEvent) {
         if let Some(teardown) = self.machine.teardown()
-            && let SlotEvent::Event(Event::Stopped(how)) = news
+            && let SlotEvent::Event(Event::Stopped(how)) = update
         {
             teardown.on_arbiter_stopped(slot, how);
         }

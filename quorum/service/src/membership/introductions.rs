@@ -15,7 +15,7 @@ use quorum_api::exit::Exit;
 use quorum_api::requests::FoundPeer;
 use quorum_arbiter::host::now;
 use quorum_core::ids::NodeNumber;
-use quorum_core::internal::{FoundAddresses, PeerSearch};
+use quorum_core::membership::{FoundAddresses, PeerSearch};
 use quorum_net::comms::{Peer, Peers, find_running_peer};
 use quorum_net::identity::Fingerprint;
 use serde::{Deserialize, Serialize};

@@ -8,7 +8,7 @@ use quorum_api::admin::Problem;
 use quorum_api::requests::{Invitation, Invite};
 use quorum_arbiter::host::now;
 use quorum_core::change::code;
-use quorum_core::node::internal::ProfileChanges;
+use quorum_core::node::ProfileChanges;
 use quorum_net::invite::Invitations;
 use quorum_net::seat::Known;
 use serde::{Deserialize, Serialize};

@@ -19,7 +19,6 @@ use quorum_core::change::code;
 use quorum_core::coordination::Failure;
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
-use quorum_core::node::internal::Reporting;
 use quorum_core::views::Views;
 use quorum_net::files;
 use quorum_net::identity::Identity;
@@ -229,7 +228,7 @@ pub(crate) fn leave_alone(cx: &mut Context, ask: Ask) {
     let remark = "to keep it out after a reboot: systemctl disable qctl";
     ask.reply.answer(Changed {
         changed: !was_out,
-        position: cx.node.copy().position().to_string(),
+        position: cx.node.replica().position().to_string(),
         everywhere: false,
         result: Some(result.to_owned()),
         remarks: vec![remark.to_owned()],

@@ -6,7 +6,7 @@
 //! cluster, and only ever protect it.
 
 use quorum_net::files;
-use scsi::internal::files::create_dirs;
+use scsi::host::files::create_dirs;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 

@@ -13,17 +13,16 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::arbitration::NodeNumber;
 use quorum_core::ids::{Incarnation, Position};
-use quorum_core::level::Level;
 use quorum_core::membership::{Packet, Role};
-use quorum_core::node::internal::node_directory;
-use quorum_core::node::internal::{Findings, Reporting};
+use quorum_core::node::{Findings, node_directory};
 use quorum_core::times::ClusterTimes;
 use quorum_core::views::{Prefix, Views};
-use quorum_net::comms::{Beat, BeatEvent, Peer, Peers, connected_address, with_record_ports};
-use quorum_net::comms::{Beats, Outgoing, SMALL_CLUSTER_NODES_MAX};
+use quorum_net::comms::{
+    Beat, BeatEvent, Beats, Outgoing, Peer, Peers, SMALL_CLUSTER_NODES_MAX, connected_address,
+    with_record_ports,
+};
 use quorum_net::identity::Fingerprint;
 use quorum_net::invite::Invitations;
-use quorum_net::invite::internal::revoke_used;
 use quorum_net::seat::Seat;
 use quorum_resources::kinds::address::HostAddress;
 use std::collections::{BTreeMap, BTreeSet};
@@ -154,7 +153,11 @@ impl Links {
     /// Passes a datagram to the node, unless it comes from a clone or an earlier incarnation.
     pub(crate) fn on_beat(&mut self, cx: &mut Context, versions: &mut Reports, beat: &Beat) {
         if let Some(clone) = twin_notice::decode(&beat.bytes) {
-            let own = cx.node.reports().get(&cx.me).map(|report| report.life);
+            let own = cx
+                .node
+                .reports()
+                .get(&cx.me)
+                .map(|report| report.incarnation);
             // A peer that has restarted may have met the clone first, but an owner's lease decides.
             self.is_reported_as_twin |=
                 own == Some(clone) && cx.node.lease().runs_until == Instant::ZERO;
@@ -170,7 +173,7 @@ impl Links {
                 return;
             }
         };
-        let (now, incarnation) = (clock(), packet.datagram.life);
+        let (now, incarnation) = (clock(), packet.datagram.incarnation);
         match self
             .incarnations
             .observe(now.at, beat.from, incarnation, beat.address)
@@ -181,7 +184,7 @@ impl Links {
             SenderKind::Restarted => cx.records.redial(beat.from),
             SenderKind::Ignored => {
                 cx.changed |= Topics::PEERS;
-                return self.notify_clone(cx, beat.from, incarnation, level);
+                return self.notify_clone(beat.from, incarnation);
             }
             SenderKind::Cloned(here, there) => {
                 cx.changed |= Topics::PEERS;
@@ -196,10 +199,8 @@ impl Links {
     }
 
     /// Notifies the ignored incarnation `clone` of `node`, once both are known to be alive.
-    fn notify_clone(&mut self, cx: &Context, node: NodeNumber, clone: Incarnation, level: Level) {
-        // The notice reaches both machines, and an earlier version would log it as unreadable.
-        let is_understood = cx.node.level_of(node).min(Some(level)) >= Some(Level::FIVE);
-        if is_understood && self.incarnations.clones(now()).any(|(one, _)| one == node) {
+    fn notify_clone(&mut self, node: NodeNumber, clone: Incarnation) {
+        if self.incarnations.clones(now()).any(|(one, _)| one == node) {
             self.twin_notices += 1;
             let bytes = twin_notice::encode(clone, self.twin_notices);
             self.send_datagrams(vec![Outgoing {
@@ -272,7 +273,6 @@ impl Links {
                     .log_event(event_text::trouble_event("priority", why));
             }
             BeatEvent::Received(_) => {}
-            _ => {}
         }
     }
 
@@ -321,7 +321,7 @@ impl Links {
             let departure = before.get(number).copied().unwrap_or_else(|| {
                 self.removed.push(known.fingerprint);
                 Departure {
-                    position: cx.node.copy().position(),
+                    position: cx.node.replica().position(),
                     until: at + cx.times.lease + EVICTION_GRACE,
                 }
             });
@@ -407,13 +407,13 @@ impl Part for Links {
         wait: &mut Wait<'_>,
     ) {
         // Without a replica, the peers come from the logs that this node reads.
-        let is_blank = cx.node.copy().position() == Position::START;
+        let is_blank = cx.node.replica().position() == Position::START;
         wait.on(Topics::DISKS.only_if(is_blank));
         if is_blank || !self.departing.is_empty() || !self.moving.is_empty() {
             self.update_peers(cx);
         }
         for machine in self.removed.drain(..) {
-            revoke_used(invitations, now(), machine);
+            invitations.revoke_used(now(), machine);
         }
         self.search_peers(cx, wait);
         cx.changed |= Topics::LINKS;

@@ -12,9 +12,8 @@ use crate::base::{Context, clock, event_text};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
-use quorum_core::node::Node;
-use quorum_core::node::internal::{ProfileChanges, ProfileNote, ProfilePhase};
-use quorum_core::times::internal::Profile;
+use quorum_core::node::{Node, ProfileChanges, ProfileNote, ProfilePhase};
+use quorum_core::times::Profile;
 use quorum_net::files;
 use quorum_net::seat::{Seat, profile_of};
 use quorum_net::seat_barrier::{NOTE_BYTES_MAX as BYTES_MAX, NOTE_FILE as FILE, write_note};
@@ -57,7 +56,7 @@ impl StoredNote {
 /// Gives a joiner the note of its admission, in place of any from an earlier membership.
 pub(crate) fn replace_note(dir: &Path, note: Option<&StoredNote>) -> io::Result<()> {
     match note {
-        Some(note) => scsi::internal::files::create_dirs(dir).and_then(|()| note.write(dir)),
+        Some(note) => scsi::host::files::create_dirs(dir).and_then(|()| note.write(dir)),
         None => match std::fs::remove_file(dir.join(FILE)) {
             Err(why) if why.kind() != io::ErrorKind::NotFound => Err(why),
             Ok(()) | Err(_) => Ok(()),

@@ -233,7 +233,7 @@ mod tests {
     use quorum_core::change::{Change, Verb};
     use quorum_core::database::Database;
     use quorum_core::ids::{Epoch, Position};
-    use quorum_core::placement::Seen;
+    use quorum_core::placement::Facts;
     use quorum_core::views::{Node, Views};
 
     fn seat(address: &str) -> Seat {
@@ -258,7 +258,7 @@ mod tests {
             epoch: Epoch(1),
             place: 1,
         };
-        let effects = Change::from(create).validate(&Database::new(), &Seen::default(), first);
+        let effects = Change::from(create).validate(&Database::new(), &Facts::default(), first);
         let database = Database::new().with(&effects.expect("it is possible"));
         Views::of(&database).nodes["a"].clone()
     }

@@ -6,12 +6,10 @@ use crate::base::schedule::Wait;
 use crate::base::{Context, event_text};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
-use quorum_core::internal::Probe;
-use quorum_core::node::Node;
-use quorum_core::node::internal::{NodeReport, Reporting};
-use quorum_core::placement::internal::Facts;
-use quorum_core::reach::internal::Tracker;
-use quorum_core::reach::{Outcome, ROUND_INTERVAL, Reach, probed_networks};
+use quorum_core::conditions::Probe;
+use quorum_core::node::{Node, NodeReport};
+use quorum_core::placement::Facts;
+use quorum_core::reach::{Outcome, ROUND_INTERVAL, Reach, Tracker, probed_networks};
 use quorum_core::views::Network;
 use quorum_resources::kinds::address::references::probe_references;
 use std::collections::BTreeMap;
@@ -109,7 +107,7 @@ pub(crate) fn fault(state: &NodeReport, network: &Network) -> Option<String> {
 }
 
 /// Returns a condition for each network with lost references, and for each member that cannot probe.
-pub(crate) fn conditions(node: &Node, seen: &Facts<'_>) -> Vec<Condition> {
+pub(crate) fn conditions(node: &Node, seen: &Facts) -> Vec<Condition> {
     let mut found = Vec::new();
     for probed in probed_networks(node.views()) {
         let network = probed.name.clone();

@@ -5,7 +5,7 @@ use quorum_api::admin::{AdminClient, AdminError};
 use quorum_api::documents::{Group, Status};
 use quorum_api::exit::Exit;
 use quorum_api::requests::{GetStatus, LeaveNode, MoveGroup, Terms};
-use quorum_arbiter::internal::threads;
+use quorum_arbiter::process::threads;
 use quorum_core::migration::group_of_side;
 use quorum_resources::monitor::{self, Client, ClientError, State, siblings};
 use std::path::Path;

@@ -11,9 +11,7 @@ use crate::disks::hosting::witnesses::{WitnessAdmission, WitnessRequest};
 use crate::membership::founding::FoundingError;
 use quorum_arbiter::host::node_files::Places;
 use quorum_core::arbitration::Mode;
-use quorum_core::times::internal::Profile;
-use quorum_net::comms;
-use quorum_net::files;
+use quorum_core::times::Profile;
 use quorum_net::hosted::roster::Roster;
 use quorum_net::hosted::server::Server;
 use quorum_net::hosted::unit::{HostedUnit, Label};
@@ -24,14 +22,15 @@ use quorum_net::invited_key::{self, InvitedKey};
 use quorum_net::listen::is_missing;
 use quorum_net::seat::Seat;
 use quorum_net::version::WithBuild;
+use quorum_net::{comms, files};
 use schemars::JsonSchema;
-use scsi::internal::files::create_dirs;
+use scsi::host::files::create_dirs;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::Permissions;
 use std::io::{self, Read, Write};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
@@ -50,7 +49,6 @@ const CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A witness's membership record.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct WitnessSeat {
     /// The cluster's name.
     pub cluster: String,
@@ -133,7 +131,7 @@ pub fn join(
     let listed = admission.key.as_deref();
     if !key.is_kept(listed) {
         // The old disk belongs to the old key.
-        internal::leave(places).map_err(unusable)?;
+        leave_and_wait(places).map_err(unusable)?;
         create_dirs(&own.state).map_err(unusable)?;
     }
     key.install(listed)?;
@@ -166,37 +164,30 @@ fn delete_files(own: &Places) -> io::Result<()> {
     invited_key::retire(&own.config)
 }
 
-/// Items for `qctl`, which may change in any release.
-pub mod internal {
-    use super::{CONTACT_TIMEOUT, Duration, Instant, Places, WitnessSeat, io};
-    use std::net::TcpListener;
-
-    /// Makes this machine stop being a witness, and waits until its server has closed its ports.
-    ///
-    /// # Errors
-    /// When the files cannot be deleted, or the server keeps running.
-    pub fn leave(places: &Places) -> io::Result<()> {
-        let seat = WitnessSeat::read(places).ok().flatten();
-        let listen = seat.map(|seat| seat.listen).unwrap_or_default();
-        super::delete_files(&super::folders(places))?;
-        if super::status(places).is_ok() {
-            let why = "an earlier version still serves the disk; run: systemctl stop qctl-witness";
-            return Err(io::Error::other(why));
-        }
-        let is_in_use = |address| {
-            TcpListener::bind(address).is_err_and(|why| why.kind() == io::ErrorKind::AddrInUse)
-        };
-        let until = Instant::now() + CONTACT_TIMEOUT;
-        while listen.iter().copied().any(is_in_use) && Instant::now() < until {
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        Ok(())
+/// Makes this machine stop being a witness, and waits until its server has closed its ports.
+///
+/// # Errors
+/// When the files cannot be deleted, or the server keeps running.
+pub fn leave_and_wait(places: &Places) -> io::Result<()> {
+    let seat = WitnessSeat::read(places).ok().flatten();
+    let listen = seat.map(|seat| seat.listen).unwrap_or_default();
+    delete_files(&folders(places))?;
+    if status(places).is_ok() {
+        let why = "an earlier version still serves the disk; run: systemctl stop qctl-witness";
+        return Err(io::Error::other(why));
     }
+    let is_in_use = |address| {
+        TcpListener::bind(address).is_err_and(|why| why.kind() == io::ErrorKind::AddrInUse)
+    };
+    let until = Instant::now() + CONTACT_TIMEOUT;
+    while listen.iter().copied().any(is_in_use) && Instant::now() < until {
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    Ok(())
 }
 
 /// What a running witness reports.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct WitnessStatus {
     /// The cluster's name.
     pub cluster: String,

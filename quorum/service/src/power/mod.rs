@@ -187,7 +187,7 @@ impl Part for FenceAgents {
 
 /// Returns a secret's current version, if this node has its value.
 fn held_version<'a>(cx: &'a Context, name: &str) -> Option<&'a str> {
-    version_of(cx.node.copy().database(), name).filter(|_| secrets::read(cx, name).is_ok())
+    version_of(cx.node.replica().database(), name).filter(|_| secrets::read(cx, name).is_ok())
 }
 
 fn secret_value(cx: &Context, name: &str) -> Result<String, String> {

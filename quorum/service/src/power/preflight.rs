@@ -16,7 +16,6 @@ use quorum_core::fencing::{FencingMethod, FencingWait};
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
 use quorum_core::node::Message;
-use quorum_core::node::internal::Reporting;
 use quorum_core::power::Method;
 use quorum_core::views::{Group, Views};
 use std::time::Duration;
@@ -39,10 +38,10 @@ pub(crate) fn start(
     words: &[String],
     verb: &Verb,
 ) {
-    let database = cx.node.copy().database();
+    let database = cx.node.replica().database();
     let change = Change::from(verb.clone());
     let seen = cx.node.node_facts(now());
-    if let Err(refusal) = seen.validate(&change, database, database.position()) {
+    if let Err(refusal) = change.validate(database, &seen, database.position()) {
         return ask.reply.fail(Problem::new(refusal.code, refusal.text, ""));
     }
     let query = Query {

@@ -9,7 +9,6 @@ use quorum_api::exit::Exit;
 use quorum_api::requests::{AddPower, FenceMode, FenceNode, RemovePower};
 use quorum_arbiter::host::now;
 use quorum_core::change::{Verb, code};
-use quorum_core::node::internal::Reporting;
 use quorum_core::power::Method;
 
 pub(crate) fn add(

@@ -10,11 +10,8 @@ use quorum_api::extensible::Fields;
 use quorum_api::requests::{NodePower, PowerDevice};
 use quorum_arbiter::host::now;
 use quorum_core::level::Level;
-use quorum_core::node::internal::Reporting;
-use quorum_core::placement::Gap;
-use quorum_core::placement::internal::Facts;
-use quorum_core::power::internal::{TestResult, fault_subject, method_id, test_result};
-use quorum_core::power::{Device, Doubt, Method};
+use quorum_core::placement::{Facts, Gap};
+use quorum_core::power::{Device, Doubt, Method, TestResult};
 use quorum_core::views::{Node, Views};
 use std::collections::BTreeMap;
 
@@ -22,14 +19,14 @@ use std::collections::BTreeMap;
 pub(crate) fn gaps(cx: &Context) -> impl Iterator<Item = (Gap, String)> {
     let checks = cx.node.power_checks().into_iter();
     let faults =
-        checks.filter_map(|check| Some((Gap::PowerDevice(fault_subject(&check)), check.fault?)));
+        checks.filter_map(|check| Some((Gap::PowerDevice(check.fault_subject()), check.fault?)));
     faults.chain(cx.node.views().nodes.values().filter_map(|node| {
         let why = cx.node.fencing_obstacle(node.number)?;
         Some((Gap::Fencing(node.name.clone()), why.to_owned()))
     }))
 }
 
-pub(crate) fn conditions(views: &Views, seen: &Facts<'_>) -> impl Iterator<Item = Condition> {
+pub(crate) fn conditions(views: &Views, seen: &Facts) -> impl Iterator<Item = Condition> {
     views.nodes.values().flat_map(|node| {
         let faults = faults_of(views, node, seen).into_iter();
         faults.map(|details| details.about(&node.name))
@@ -37,35 +34,30 @@ pub(crate) fn conditions(views: &Views, seen: &Facts<'_>) -> impl Iterator<Item 
 }
 
 /// Returns a warning and the next step for each method of `node` that has passed no test.
-pub(crate) fn test_warnings(views: &Views, node: &Node) -> Vec<(String, String)> {
+pub(crate) fn test_warnings(node: &Node) -> Vec<(String, String)> {
     let Node { name, power, .. } = node;
-    let upgrade = if views.cluster.has_level(Level::FOUR) {
-        ""
-    } else {
-        "qctl cluster upgrade, then "
-    };
     let warnings = (1..).zip(&power.methods).filter_map(|(number, method)| {
-        let state = match test_result(power, method) {
+        let state = match power.test_result(method) {
             TestResult::Untested => "is untested, and may switch another machine",
             TestResult::Failed => "has failed, and needs a new test",
             TestResult::Passed => return None,
         };
         Some((
             format!("power method {number} of {name} {state}"),
-            format!("{upgrade}qctl node fence {name} --test --method {number}"),
+            format!("qctl node fence {name} --test --method {number}"),
         ))
     });
     warnings.collect()
 }
 
 /// Returns the reason why a node is not yet off, if the owner has published one.
-pub(super) fn obstacle<'a>(node: &str, seen: &'a Facts<'_>) -> Option<&'a str> {
+pub(super) fn obstacle<'a>(node: &str, seen: &'a Facts) -> Option<&'a str> {
     reporters(seen, &Gap::Fencing(node.to_owned()))
         .into_keys()
         .next()
 }
 
-fn faults_of(views: &Views, node: &Node, seen: &Facts<'_>) -> Vec<NodeDetails> {
+fn faults_of(views: &Views, node: &Node, seen: &Facts) -> Vec<NodeDetails> {
     let (power, mut faults) = (&node.power, Vec::new());
     if power.is_confirmed_off() {
         faults.push(NodeDetails::Fenced);
@@ -77,7 +69,7 @@ fn faults_of(views: &Views, node: &Node, seen: &Facts<'_>) -> Vec<NodeDetails> {
     for (method, settings) in (1..).zip(&power.methods) {
         // A distrusted device has a fault of its own, below.
         if power.trusts_devices_of(settings) {
-            if test_result(power, settings) == TestResult::Failed {
+            if power.test_result(settings) == TestResult::Failed {
                 faults.push(NodeDetails::PowerTestFailed { method });
             } else if let Some(doubt) = power.doubt(settings)
                 && views.cluster.has_level(Level::SEVEN)
@@ -90,7 +82,7 @@ fn faults_of(views: &Views, node: &Node, seen: &Facts<'_>) -> Vec<NodeDetails> {
             }
         }
         if settings.devices.len() > 1 {
-            let feeds = reporters(seen, &Gap::PowerDevice(method_id(settings))).into_keys();
+            let feeds = reporters(seen, &Gap::PowerDevice(settings.id())).into_keys();
             faults.extend(feeds.map(|why| NodeDetails::PowerFeedOff {
                 method,
                 why: why.to_owned(),
@@ -115,7 +107,7 @@ fn faults_of(views: &Views, node: &Node, seen: &Facts<'_>) -> Vec<NodeDetails> {
 }
 
 /// Returns the members that report a gap, grouped by their reason.
-fn reporters<'a>(seen: &'a Facts<'_>, wanted: &Gap) -> BTreeMap<&'a str, Vec<&'a str>> {
+fn reporters<'a>(seen: &'a Facts, wanted: &Gap) -> BTreeMap<&'a str, Vec<&'a str>> {
     let mut by_reason: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (name, node) in seen.nodes.iter().filter(|(_, node)| node.member) {
         if let Some(why) = node.faults.gaps.get(wanted) {
@@ -141,10 +133,10 @@ pub(crate) fn show(cx: &Context, ask: Ask) {
     });
 }
 
-fn document(views: &Views, node: &Node, seen: &Facts<'_>) -> NodePower {
+fn document(views: &Views, node: &Node, seen: &Facts) -> NodePower {
     let device = |one: &Device| PowerDevice::new(&one.agent, one.parameters.clone());
     let method = |one: &Method| one.devices.iter().map(device).collect();
-    let test = |one: &Method| match test_result(&node.power, one) {
+    let test = |one: &Method| match node.power.test_result(one) {
         TestResult::Untested => "untested".to_owned(),
         TestResult::Passed => "passed".to_owned(),
         TestResult::Failed => "failed".to_owned(),

@@ -6,8 +6,7 @@ use crate::base::conditions::{Condition, NodeDetails};
 use crate::base::journal::time_text;
 use crate::probes::validity::Validity;
 use quorum_api::documents::Finding;
-use quorum_core::placement::Gap;
-use quorum_core::placement::internal::Facts;
+use quorum_core::placement::{Facts, Gap};
 use serde::{Deserialize, Serialize};
 
 const DAY_MS: u64 = 86_400_000;
@@ -105,7 +104,7 @@ fn describe(node: &str, predicate: &str) -> String {
 }
 
 /// Returns a condition for each node that reports a fault.
-pub(crate) fn conditions(seen: &Facts<'_>) -> impl Iterator<Item = Condition> {
+pub(crate) fn conditions(seen: &Facts) -> impl Iterator<Item = Condition> {
     seen.nodes.iter().filter_map(|(name, node)| {
         let why = node.faults.gaps.get(&Gap::Certificate)?.clone();
         let details = if node.is_https_down {

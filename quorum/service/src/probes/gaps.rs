@@ -26,7 +26,7 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
-use quorum_core::node::internal::Findings;
+use quorum_core::node::Findings;
 use quorum_core::placement::Gap;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -158,7 +158,7 @@ impl ReachabilityGaps {
     ) -> Vec<(Gap, String)> {
         let (at, before) = (now(), std::mem::take(&mut self.unreached));
         let nodes = cx.node.views().nodes.values();
-        let members = nodes.filter(|node| node.life.is_some() && !node.evicted);
+        let members = nodes.filter(|node| node.incarnation.is_some() && !node.evicted);
         let mut gaps = Vec::new();
         for node in members.filter(|node| ![cx.me, owner].contains(&node.number)) {
             let has_heartbeats = cx.node.peer(node.number).is_some_and(|peer| peer.has_link);

@@ -9,10 +9,10 @@ use crate::base::schedule::{Part, Results, Topics, Wait};
 use crate::disks::Disks;
 use crate::disks::hosting::votes::all_shared_disks;
 use quorum_arbiter::host::node_files::Places;
-use quorum_arbiter::internal::threads;
+use quorum_arbiter::process::threads;
 use quorum_core::Instant;
-use quorum_core::resource::internal::records;
-use quorum_resources::kinds::internal::kernel_initiators;
+use quorum_core::data_disks::records;
+use quorum_resources::kinds::kernel_initiators;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -5,7 +5,7 @@ use crate::base::node_faults::{NodeFault, Reporter};
 use crate::base::schedule::{Part, Topics, Wait};
 use quorum_core::views::Group;
 use quorum_core::{Instant, SharedMap};
-use quorum_resources::kinds::internal::{has_probe, type_faults};
+use quorum_resources::kinds::{has_probe, type_faults};
 use std::collections::BTreeSet;
 use std::time::Duration;
 

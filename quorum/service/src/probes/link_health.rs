@@ -13,7 +13,6 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
-use quorum_core::node::internal::Reporting;
 use quorum_core::views::Network;
 use quorum_net::comms::{PORT, SMALL_CLUSTER_NODES_MAX};
 use quorum_resources::kinds::address::HostAddress;

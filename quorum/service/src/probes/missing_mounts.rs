@@ -8,10 +8,9 @@ use crate::base::conditions::{Condition, NodeDetails};
 use crate::base::evidence::{Evidence, ProbeThread};
 use crate::base::schedule::Wait;
 use quorum_core::Instant;
-use quorum_core::fencing::internal::host_mounts;
-use quorum_core::internal::Probe;
-use quorum_core::placement::Gap;
-use quorum_core::placement::internal::Facts;
+use quorum_core::conditions::Probe;
+use quorum_core::fencing::host_mounts;
+use quorum_core::placement::{Facts, Gap};
 use quorum_core::views::{Subset, Views};
 use quorum_resources::unfenced::local_paths;
 use std::collections::BTreeSet;
@@ -77,7 +76,7 @@ fn required_paths(views: &Views, node: &String) -> BTreeSet<String> {
         .collect()
 }
 
-pub(crate) fn conditions(seen: &Facts<'_>) -> impl Iterator<Item = Condition> {
+pub(crate) fn conditions(seen: &Facts) -> impl Iterator<Item = Condition> {
     let members = seen.nodes.iter().filter(|(_, node)| node.member);
     members.flat_map(|(name, node)| {
         node.faults.gaps.iter().filter_map(move |(gap, why)| {

@@ -9,11 +9,11 @@ use crate::base::node_faults::{NodeFault, Reporter};
 use crate::base::schedule::{Part, ResultSender, Results, Topics, Wait};
 use crate::base::{Context, clock, event_text};
 use crate::disks::{Disks, wwid_of};
-use quorum_arbiter::internal::setup::{DeviceStack, Writer};
-use quorum_arbiter::internal::threads;
+use quorum_arbiter::process::threads;
+use quorum_arbiter::setup::{DeviceStack, Writer};
 use quorum_core::Instant;
-use quorum_core::resource::internal::Disk;
-use quorum_resources::kinds::internal::{GroupMount, Store, fail_queued_writes};
+use quorum_core::data_disks::Disk;
+use quorum_resources::kinds::{GroupMount, Store, fail_queued_writes};
 use std::time::Duration;
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(2);

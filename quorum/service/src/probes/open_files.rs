@@ -6,7 +6,7 @@ use crate::base::node_faults::{NodeFault, Reporter};
 use crate::base::schedule::{Part, Topics, Wait};
 use crate::groups::unfenced::locations::of_own_groups;
 use quorum_core::Instant;
-use quorum_core::internal::Probe;
+use quorum_core::conditions::Probe;
 use quorum_core::level::Level;
 use quorum_resources::unfenced::{ExposedWrites, Locations, exposed_writes};
 use std::collections::{BTreeMap, BTreeSet};

@@ -7,9 +7,10 @@ use crate::base::node_faults::{NodeFault, Reporter, unreported_peers};
 use crate::base::schedule::{Part, Topics, Wait};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
+use quorum_core::conditions::{Probe, ProbeInstance};
 use quorum_core::ids::NodeNumber;
-use quorum_core::internal::{Probe, ProbeInstance, unchecked_gaps};
 use quorum_core::placement::Gap;
+use quorum_core::placement::unchecked_gaps;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

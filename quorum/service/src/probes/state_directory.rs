@@ -7,9 +7,8 @@ use crate::base::conditions::{Condition, NodeDetails};
 use crate::base::evidence::Probes;
 use crate::base::schedule::{Results, Wait};
 use nix::sys::statvfs::{FsFlags, statvfs};
-use quorum_core::internal::Probe;
-use quorum_core::placement::Gap;
-use quorum_core::placement::internal::Facts;
+use quorum_core::conditions::Probe;
+use quorum_core::placement::{Facts, Gap};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -46,7 +45,7 @@ pub(crate) fn fault(directory: &Path) -> Option<String> {
 }
 
 /// Returns a condition for each node that reports a fault.
-pub(crate) fn conditions(seen: &Facts<'_>) -> impl Iterator<Item = Condition> {
+pub(crate) fn conditions(seen: &Facts) -> impl Iterator<Item = Condition> {
     seen.nodes.iter().filter_map(|(name, node)| {
         let why = node.faults.gaps.get(&Gap::StateDirectory)?.clone();
         Some(NodeDetails::StateDirectory { why }.about(name))

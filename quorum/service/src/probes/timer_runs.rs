@@ -2,11 +2,11 @@
 
 use crate::base::Context;
 use crate::base::schedule::{Results, Topics, Wait};
-use quorum_arbiter::internal::threads;
+use quorum_arbiter::process::threads;
 use quorum_core::Instant;
 use quorum_core::kinds::TypeFacts;
 use quorum_core::level::Level;
-use quorum_resources::kinds::internal::last_run_s;
+use quorum_resources::kinds::last_run_s;
 use quorum_resources::kinds::unit::TimerUnits;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};

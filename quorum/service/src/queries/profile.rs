@@ -10,21 +10,18 @@ use crate::base::{Context, clock};
 use crate::disks::Disks;
 use crate::history::latency::{WorstLatencies, excesses};
 use crate::membership::profile::{changing, open_change};
-use crate::membership::versions::upgrade_blocker;
 use crate::probes::disk_health::DiskSpeed;
 use quorum_api::admin::Problem;
-use quorum_api::documents::{Changed, Versions};
+use quorum_api::documents::Changed;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{ProfileChange, SetProfile};
+use quorum_arbiter::disk::disk_fit::{Fit, describe, fastest_profile};
 use quorum_arbiter::host::now;
-use quorum_arbiter::internal::disk_fit::{Fit, describe, fastest_profile};
-use quorum_arbiter::internal::exit::Exit;
+use quorum_arbiter::text::exit::Exit;
 use quorum_core::change::{Verb, code};
-use quorum_core::level::Level;
-use quorum_core::node::internal::{ProfileChanges, Reporting, profile_expiry_wait};
+use quorum_core::node::{ProfileChanges, profile_expiry_wait};
 use quorum_core::resource::GroupStage;
-use quorum_core::times::Times;
-use quorum_core::times::internal::Profile;
+use quorum_core::times::{Profile, Times};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -109,7 +106,7 @@ pub(crate) fn needless_start(cx: &Context, verb: &Verb) -> Option<Changed> {
     let change = open_change(&cx.node, now()).filter(|_| is_needless)?;
     Some(Changed {
         changed: false,
-        position: cx.node.copy().position().to_string(),
+        position: cx.node.replica().position().to_string(),
         everywhere: true,
         result: None,
         remarks: vec![format!(
@@ -120,13 +117,7 @@ pub(crate) fn needless_start(cx: &Context, verb: &Verb) -> Option<Changed> {
 }
 
 /// Handles a request. One for the profile that the cluster has or is changing to only reports.
-pub(crate) fn start(
-    cx: &mut Context,
-    queries: &mut PeerQueries,
-    versions: &Versions,
-    ask: Ask,
-    request: SetProfile,
-) {
+pub(crate) fn start(cx: &mut Context, queries: &mut PeerQueries, ask: Ask, request: SetProfile) {
     let Some(to) = Profile::from_name(&request.profile) else {
         let names = Profile::ALL.map(Profile::name).join(", ");
         let what = format!(
@@ -141,7 +132,7 @@ pub(crate) fn start(
     if progress.map(|one| one.to).or(cx.node.running_profile()) == Some(to) {
         return ask.reply.answer(document(cx, to, false, Vec::new()));
     }
-    if let Some(problem) = obstacle(cx, versions) {
+    if let Some(problem) = obstacle(cx) {
         return ask.reply.fail(problem);
     }
     let nodes = cx.facts().nodes.into_values().collect();
@@ -149,9 +140,9 @@ pub(crate) fn start(
     queries.query_peers(cx, ask, purpose, &nodes, &Question::Profile, TIMEOUT);
 }
 
-fn obstacle(cx: &Context, versions: &Versions) -> Option<Problem> {
+fn obstacle(cx: &Context) -> Option<Problem> {
     let refused = |what, next| Some(Problem::new(code::REFUSED, what, next));
-    let (views, cluster) = (cx.node.views(), &cx.node.views().cluster);
+    let cluster = &cx.node.views().cluster;
     if cx.node.name_of(cx.me).is_none() {
         let what = "this node has no copy of the database yet".to_owned();
         return refused(what, "run the command on another node".to_owned());
@@ -164,13 +155,7 @@ fn obstacle(cx: &Context, versions: &Versions) -> Option<Problem> {
         let what = "the cluster is changing its quorum disks".to_owned();
         return refused(what, "qctl cluster disk   (shows that change)".to_owned());
     }
-    if cluster.has_level(Level::SIX) {
-        return None;
-    }
-    if let Some(what) = views.premature_launch_parameters().pop() {
-        return refused(what, "qctl status".to_owned());
-    }
-    upgrade_blocker(versions)
+    None
 }
 
 /// Continues a request with the nodes' replies.
@@ -239,12 +224,6 @@ fn risks(cx: &Context, to: Profile, outcome: Outcome) -> Result<Vec<String>, Pro
     }
     let migrating = views.groups.values().filter(|one| one.migration.is_some());
     risks.extend(migrating.map(|one| format!("the migration of {} stalls", one.name)));
-    if !views.cluster.has_level(Level::SIX) {
-        let level = Level::SIX;
-        risks.push(format!(
-            "the protocol level rises to {level}, which cannot be undone"
-        ));
-    }
     Ok(risks)
 }
 

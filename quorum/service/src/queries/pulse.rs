@@ -16,38 +16,34 @@ use crate::disks::hosting::Hosting;
 use crate::membership::versions::Reports;
 use quorum_api::extensible::Fields;
 use quorum_core::Instant;
-use quorum_core::ids::{Incarnation, NodeNumber};
+use quorum_core::ids::NodeNumber;
 use quorum_core::node::Message;
-use quorum_core::node::internal::Reporting;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::discriminant;
 use std::time::Duration;
 
-/// The ticket of a [`Message::Look`] that asks only for [`Facts`]. An older node replies with its
-/// full self-check instead, which also includes its version.
+/// The ticket of a [`Message::Look`] that asks only for [`Facts`].
 pub(crate) const FACTS_TICKET: u64 = u64::MAX;
 
-/// Minimum interval between two queries for the machines' version and memory.
+/// Minimum interval between two queries for the machines' memory.
 const FACTS_QUERY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What a machine reports about itself.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Facts {
-    /// Only programs of level 1 read this.
-    version: String,
     memory: Option<Memory>,
 }
 
-/// The version and memory of each machine, with the incarnation of the service that reported them.
+/// The memory of each machine.
 #[derive(Debug)]
 pub(crate) struct MachineFacts {
     inbox: EventSender<Facts>,
-    facts: BTreeMap<NodeNumber, (Option<Incarnation>, Facts)>,
+    facts: BTreeMap<NodeNumber, Facts>,
     refresh_at: Instant,
-    /// The nodes that are waiting while this machine reads its version and memory.
+    /// The nodes that are waiting while this machine reads its memory.
     requesters: Vec<NodeNumber>,
 }
 
@@ -80,7 +76,7 @@ impl MachineFacts {
         let machines = nodes.filter(|node| !node.evicted).map(|node| {
             let other = others.get(&node.number);
             let reachable = node.number == cx.me || other.is_some_and(|other| other.heard);
-            let unreachable = other.filter(|other| !reachable && other.life.is_some());
+            let unreachable = other.filter(|other| !reachable && other.incarnation.is_some());
             let unreachable =
                 unreachable.map(|other| now.at.saturating_since(other.since).as_millis());
             let facts = self.facts.get(&node.number);
@@ -90,7 +86,7 @@ impl MachineFacts {
                 heard: reachable,
                 silent_ms: unreachable.and_then(|ms| u64::try_from(ms).ok()),
                 version: program.map(|one| one.version.clone().unwrap_or_else(|| one.label())),
-                memory: facts.and_then(|(_, facts)| facts.memory.filter(|_| reachable)),
+                memory: facts.and_then(|facts| facts.memory.filter(|_| reachable)),
             });
             (node.name.clone(), machine)
         });
@@ -104,16 +100,9 @@ impl MachineFacts {
         }));
     }
 
-    /// Queries the members for their version and memory. Queries a member that runs an earlier
-    /// version only once, because that member reads its disk for each reply.
+    /// Queries the members for their memory.
     fn request_facts(&mut self, cx: &mut Context) {
-        let known = &self.facts;
-        let asked = cx.node.others().filter(|other| {
-            let is_final = |(incarnation, facts): &(Option<Incarnation>, Facts)| {
-                *incarnation == other.life && facts.memory.is_none()
-            };
-            other.heard && !known.get(&other.node).is_some_and(is_final)
-        });
+        let asked = cx.node.others().filter(|other| other.heard);
         let asked: Vec<NodeNumber> = asked.map(|other| other.node).collect();
         cx.send(
             &asked,
@@ -124,7 +113,7 @@ impl MachineFacts {
         self.read_facts(cx.me);
     }
 
-    /// Reads this machine's version and memory for a requester, on a separate thread.
+    /// Reads this machine's memory for a requester, on a separate thread.
     pub(crate) fn read_facts(&mut self, requester: NodeNumber) {
         let requesters = &mut self.requesters;
         let is_reading = !requesters.is_empty();
@@ -138,7 +127,6 @@ impl MachineFacts {
         let read = move || {
             let meminfo = std::fs::read_to_string("/proc/meminfo");
             let _ended = inbox.send(Facts {
-                version: env!("CARGO_PKG_VERSION").to_owned(),
                 memory: meminfo.ok().and_then(|text| parse_meminfo(&text)),
             });
         };
@@ -148,22 +136,20 @@ impl MachineFacts {
         }
     }
 
-    /// Sends this machine's version and memory to the nodes that asked for them.
+    /// Sends this machine's memory to the nodes that asked for them.
     pub(crate) fn send_facts(&mut self, cx: &mut Context, facts: &Facts) {
         let look = serde_json::to_vec(facts).unwrap_or_default();
-        self.record_facts(cx, cx.me, &look);
+        self.record_facts(cx.me, &look);
         let mut requesters = std::mem::take(&mut self.requesters);
         requesters.retain(|requester| *requester != cx.me);
         let ticket = FACTS_TICKET;
         cx.send(&requesters, &Message::Looked { ticket, look });
     }
 
-    /// Records the version and memory that a machine has reported.
-    pub(crate) fn record_facts(&mut self, cx: &Context, from: NodeNumber, bytes: &[u8]) {
+    /// Records the memory that a machine has reported.
+    pub(crate) fn record_facts(&mut self, from: NodeNumber, bytes: &[u8]) {
         if let Ok(facts) = serde_json::from_slice::<Facts>(bytes) {
-            let other = cx.node.others().find(|other| other.node == from);
-            let incarnation = other.and_then(|other| other.life);
-            self.facts.insert(from, (incarnation, facts));
+            self.facts.insert(from, facts);
         }
     }
 }
@@ -172,7 +158,7 @@ impl MachineFacts {
 fn hash_status_inputs(cx: &Context, disks: &Disks, now: Instant) -> u64 {
     let mut hash = DefaultHasher::new();
     (cx.me, cx.started, cx.journal.last()).hash(&mut hash);
-    cx.node.copy().position().hash(&mut hash);
+    cx.node.replica().position().hash(&mut hash);
     for condition in disks.conditions(cx) {
         condition.text().hash(&mut hash);
     }
@@ -182,7 +168,7 @@ fn hash_status_inputs(cx: &Context, disks: &Disks, now: Instant) -> u64 {
         (other.node, other.heard, other.member, other.waits).hash(&mut hash);
     }
     for state in cx.node.reports().values() {
-        (state.life, state.number).hash(&mut hash);
+        (state.incarnation, state.number).hash(&mut hash);
     }
     hash.finish()
 }

@@ -12,7 +12,6 @@ use crate::groups::fitness::{RECHECK_TIMEOUT, has_prerequisites};
 use quorum_arbiter::host::now;
 use quorum_core::change::Verb;
 use quorum_core::ids::NodeNumber;
-use quorum_core::level::Level;
 use quorum_core::node::Message;
 use std::collections::BTreeSet;
 
@@ -67,7 +66,6 @@ fn targets(cx: &Context, verb: &Verb) -> Option<(String, BTreeSet<NodeNumber>)> 
         .values()
         .find(|one| has_prerequisites(group, one))?;
     let mut nodes = cx.members();
-    nodes.retain(|node| cx.node.level_of(*node) >= Some(Level::FIVE));
     nodes.insert(cx.me);
     nodes.retain(|node| to.is_none_or(|to| *to == cx.name_of(*node)));
     (!nodes.is_empty()).then(|| (name.clone(), nodes))

@@ -16,9 +16,7 @@ use quorum_arbiter::host::now;
 use quorum_core::change::code;
 use quorum_core::ids::NodeNumber;
 use quorum_core::kinds::TypeFacts;
-use quorum_core::level::Level;
 use quorum_core::node::Message;
-use quorum_core::node::internal::Reporting;
 use quorum_core::resource::{GroupStage, State, Unit};
 use quorum_core::views::Resource;
 use quorum_resources::kinds::unit;
@@ -49,8 +47,6 @@ pub(crate) fn start(cx: &mut Context, queries: &mut PeerQueries, ask: Ask, reque
 /// Returns the node to which a group is assigned, or the reason why the group cannot reload.
 fn node_of(cx: &Context, name: &str) -> Result<NodeNumber, Problem> {
     let views = cx.node.views();
-    let allowed = views.cluster.require_level(Level::THREE, "group reload");
-    allowed.map_err(|refusal| Problem::new(refusal.code, refusal.text, ""))?;
     if let Some(first) = views.instances_of(name).next() {
         return Err(refusal(
             name,

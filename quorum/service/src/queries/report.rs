@@ -105,7 +105,7 @@ pub(crate) fn support_report(
     cx: &Context,
     replies: Replies,
 ) -> impl FnOnce() -> SupportReport + Send + use<> {
-    let database = cx.node.copy().database().reader_snapshot();
+    let database = cx.node.replica().database().reader_snapshot();
     let (cluster, seen_by) = (cx.seat.name.clone(), cx.name_of(cx.me));
     let all = cx.node.views().nodes.values();
     let all = all

@@ -17,8 +17,8 @@ use crate::membership::links::Links;
 use quorum_api::admin::Problem;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{
-    Access, AccessDetails, CLUSTER_ADDRESS_GROUP, Caller, Grant, GrantAccess, Listening, May,
-    OpenAccess, RevokeAccess,
+    Access, CLUSTER_ADDRESS_GROUP, Caller, Grant, GrantAccess, Listening, May, OpenAccess,
+    RevokeAccess,
 };
 use quorum_arbiter::host::now;
 use quorum_core::change::{Verb, code};
@@ -37,7 +37,7 @@ const TOKENS_MAX: usize = 256;
 /// Derives the HTTPS policy from the database and this host's addresses, and passes it to the HTTPS
 /// server.
 pub(crate) fn apply_access(cx: &Context, links: &Links, https: &HttpsServer) {
-    let database = cx.node.copy().database();
+    let database = cx.node.replica().database();
     let node = cx.name_of(cx.me);
     let open = settings(database);
     let listen = open.map(|open| ListenSettings {
@@ -88,7 +88,7 @@ fn cluster_address(cx: &Context, open: &OpenAccess) -> Option<SocketAddr> {
 }
 
 pub(crate) fn show_access(cx: &Context, https: &HttpsServer, ask: Ask) {
-    let (database, wall_ms) = (cx.node.copy().database(), clock().clock.wall_ms);
+    let (database, wall_ms) = (cx.node.replica().database(), clock().clock.wall_ms);
     let grants = tokens(database).map(|(_, token)| Grant {
         expired: !token.is_valid(wall_ms),
         until: token.until_ms.map(time_text),
@@ -96,23 +96,19 @@ pub(crate) fn show_access(cx: &Context, https: &HttpsServer, ask: Ask) {
         may: token.caller.may,
         groups: token.caller.groups,
     });
-    let access = Access {
-        seen_by: cx.name_of(cx.me),
-        open: settings(database),
-        listening: https.listening(),
-        tokens: grants.collect(),
-    };
     let (cluster_url, cluster_fingerprint) = https.floating().unzip();
     let certificate_until = https
         .certificate()
         .map(|one| time_text(one.served.until_ms));
-    ask.reply
-        .answer(AccessDetails::from(Fields::<AccessDetails> {
-            access,
-            certificate_until,
-            cluster_url,
-            cluster_fingerprint,
-        }));
+    ask.reply.answer(Access::from(Fields::<Access> {
+        seen_by: cx.name_of(cx.me),
+        open: settings(database),
+        listening: https.listening(),
+        tokens: grants.collect(),
+        certificate_until,
+        cluster_url,
+        cluster_fingerprint,
+    }));
 }
 
 /// Returns an error if this node must currently refuse remote requests. A node without a lease may
@@ -138,7 +134,7 @@ pub(crate) fn revoke_access(cx: &Context, request: RevokeAccess) -> ParsedChange
     let name = request.name;
     // Check that the token exists, so that a mistyped name does not look like a successful
     // revocation.
-    let mut names = cx.node.copy().database().names_below(TOKENS_KEY);
+    let mut names = cx.node.replica().database().names_below(TOKENS_KEY);
     if cx.node.lease().acts(now()) && !names.any(|one| one == name) {
         let what = format!("token {name} does not exist");
         return Err(Problem::new(code::NO_SUCH, what, "qctl access list"));
@@ -222,7 +218,7 @@ pub(crate) fn grant_access(cx: &Context, grant: GrantAccess) -> ParsedChange {
         return Err(not_found_error("group", group));
     }
     let wall_ms = clock().clock.wall_ms;
-    let present: Vec<_> = tokens(cx.node.copy().database()).collect();
+    let present: Vec<_> = tokens(cx.node.replica().database()).collect();
     let is_taken = |(hash, token): &&(String, Token)| {
         *hash == sha256 || token.caller.name == name && token.is_valid(wall_ms)
     };

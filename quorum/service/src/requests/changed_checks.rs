@@ -16,11 +16,8 @@ use quorum_api::documents::Changed;
 use quorum_arbiter::host::now;
 use quorum_core::change::Verb;
 use quorum_core::health_check::is_check_setting;
-use quorum_core::level::Level;
 use quorum_core::node::Message;
-use quorum_core::node::internal::Reporting;
-use quorum_core::resource::State;
-use quorum_core::resource::internal::GroupReport;
+use quorum_core::resource::{GroupReport, State};
 use quorum_core::views::{Group, OnFailure, Resource, Views};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -192,10 +189,8 @@ pub(crate) fn finish(
         let Some((group, resource)) = resource_of(cx.node.views(), check) else {
             continue;
         };
-        let result = match replies.get_mut(&check.node) {
-            Some(results) => results.next().flatten(),
-            None => failure_on_older_node(cx, group, resource),
-        };
+        let results = replies.get_mut(&check.node);
+        let result = results.and_then(|results| results.next().flatten());
         let (.., nodes) = alike
             .entry((group.configured_name(), &resource.name, result))
             .or_insert((group, resource, Vec::new()));
@@ -207,13 +202,6 @@ pub(crate) fn finish(
             .extend(remark(group, resource, &nodes.join(", "), result));
     }
     ask.reply.answer(changed);
-}
-
-/// An older node ignores the question, but its status has shown a failure by now.
-fn failure_on_older_node(cx: &Context, group: &Group, resource: &Resource) -> Option<CheckResult> {
-    let may_be_older = !cx.node.views().cluster.has_level(Level::FOUR);
-    let why = report_of(cx, group)?.check_failure(resource)?;
-    may_be_older.then(|| CheckResult::Failed(why.to_owned()))
 }
 
 fn remark(

@@ -13,7 +13,6 @@ use quorum_api::requests::{
 };
 use quorum_core::change::{self, Setting, Verb, code};
 use quorum_core::database::Value;
-use quorum_core::level::Level;
 use quorum_core::views::{Cluster, DiskPlace};
 
 /// Defines a function for each request that has the name and the fields of its verb.
@@ -189,7 +188,7 @@ pub(crate) fn set_config(SetConfig { entries }: SetConfig) -> ParsedChange {
 }
 
 /// Returns the change that puts the cluster on maintenance hold for `for_ms` milliseconds from now.
-pub(crate) fn hold_cluster(cluster: &Cluster, HoldCluster { for_ms }: HoldCluster) -> ParsedChange {
+pub(crate) fn hold_cluster(HoldCluster { for_ms }: HoldCluster) -> ParsedChange {
     let limit = Cluster::HOLD_MAX;
     if for_ms == 0 || u128::from(for_ms) > limit.as_millis() {
         let days = limit.as_secs() / (24 * 3600);
@@ -201,11 +200,7 @@ pub(crate) fn hold_cluster(cluster: &Cluster, HoldCluster { for_ms }: HoldCluste
         ));
     }
     let at_ms = clock().clock.wall_ms;
-    if cluster.has_level(Level::SIX) {
-        return Ok((Verb::HoldClusterFor { for_ms, at_ms }, None));
-    }
-    let until_ms = at_ms + for_ms;
-    Ok((Verb::HoldCluster { until_ms }, None))
+    Ok((Verb::HoldClusterFor { for_ms, at_ms }, None))
 }
 
 /// Returns the error for a cluster key that cannot be set directly, with the command to use

@@ -10,12 +10,11 @@ use quorum_api::admin::Problem;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{ConfigFile, PlanConfig, ResolveAddress, ResolvedAddress};
 use quorum_core::membership::Role;
-use quorum_core::node::internal::Reporting;
 use quorum_core::node::{Node, Now};
 use serde::Serialize;
 
 pub(crate) fn export_config(cx: &Context, ask: Ask) {
-    let database = cx.node.copy().database().reader_snapshot();
+    let database = cx.node.replica().database().reader_snapshot();
     ask.reply.answer_in_background(move || {
         ConfigFile::from(Fields::<ConfigFile> {
             position: database.position().to_string(),
@@ -31,13 +30,13 @@ pub(crate) fn plan_config(cx: &Context, ask: Ask) {
         let (outlook, stale) = planning_state(&node, now);
         let plan = Configuration::read(&file).and_then(|mut file| {
             let networks = addresses::prefixes(&networks::documents(&node, me));
-            let resolved = file.complete_addresses(node.copy().database(), networks)?;
+            let resolved = file.complete_addresses(node.replica().database(), networks)?;
             let mut plan = outlook.plan_file(&file)?;
             plan.plan.remarks.extend(resolved);
             Ok(plan)
         });
         let mut plan = plan.map_err(|errors| errors.problem(&name))?;
-        let missing = omissions::remarks(&file, node.copy().database());
+        let missing = omissions::remarks(&file, node.replica().database());
         plan.plan.remarks.extend(missing);
         plan.plan.remarks.extend(stale);
         Ok(plan)
@@ -59,7 +58,7 @@ pub(crate) fn resolve_address(cx: &Context, ask: Ask) {
 pub(crate) fn planning_state(node: &Node, now: Now) -> (PlanningState<'_>, Option<String>) {
     let is_alone = matches!(node.role(now.at), Role::Orphan | Role::Seeking);
     let stale = "this node has no contact with an owner of the quorum disk, so its copy of the configuration may be out of date";
-    let outlook = PlanningState::with_facts(node.copy().database(), node.facts(now.at), now.clock);
+    let outlook = PlanningState::new(node.replica().database(), node.facts(now.at), now.clock);
     (outlook, is_alone.then(|| stale.to_owned()))
 }
 

@@ -9,7 +9,7 @@ use quorum_api::admin::Problem;
 use quorum_api::requests::Terms;
 use quorum_arbiter::host::now;
 use quorum_core::change::{Verb, code};
-use quorum_core::node::internal::Consent;
+use quorum_core::node::Consent;
 
 const TOKEN_PREFIX: &str = "state-";
 

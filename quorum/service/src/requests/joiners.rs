@@ -8,12 +8,9 @@ use crate::membership::versions;
 use crate::requests::pending::{PendingChange, PendingRequests};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
-use quorum_core::change::Verb;
-use quorum_core::internal::ADMISSION_REASON;
-use quorum_core::level::Level;
+use quorum_core::change::{ADMISSION_REASON, Verb};
 use quorum_net::comms::InvitedJoiner;
 use quorum_net::invite::Invitations;
-use quorum_net::invite::internal::note_kept_key;
 use std::time::Duration;
 
 /// Time within which the last lease of an evicted node expires.
@@ -156,7 +153,7 @@ fn admission_verb(cx: &Context, invitations: &Invitations, waiting: &WaitingJoin
         .and_then(|old| old.fingerprint.clone());
     let former = listed.filter(|listed| !replaces && waiting.former_keys.contains(listed));
     let fingerprint = match former {
-        Some(former) if !waiting.is_seated && views.cluster.has_level(Level::SIX) => {
+        Some(former) if !waiting.is_seated => {
             let fingerprint = key.to_string();
             return Verb::RenewKey {
                 node,
@@ -167,7 +164,7 @@ fn admission_verb(cx: &Context, invitations: &Invitations, waiting: &WaitingJoin
         }
         Some(former) => {
             if let Ok(kept) = former.parse() {
-                note_kept_key(invitations, now(), key, kept);
+                invitations.note_kept_key(now(), key, kept);
             }
             former
         }

@@ -25,14 +25,11 @@ use quorum_api::admin::{Outcome, Problem};
 use quorum_api::documents::Changed;
 use quorum_api::requests::Terms;
 use quorum_arbiter::host::now;
-use quorum_core::Instant;
 use quorum_core::change::{Change, Verb, code};
 use quorum_core::completion::{Completion, Decision, Stage, Until};
 use quorum_core::ids::Position;
-use quorum_core::internal::outputs::CompletionStep;
-use quorum_core::internal::{ClientRequests, ServiceRequests, Timed};
-use quorum_core::node::internal::Consent;
-use quorum_core::node::{Answer, Request};
+use quorum_core::node::{Answer, ClientRequests, Consent, Request, ServiceRequests};
+use quorum_core::{Instant, Timed};
 use quorum_net::comms::InvitedJoiner;
 use quorum_net::invite::Invitations;
 use std::collections::BTreeMap;
@@ -141,24 +138,24 @@ impl PendingChange {
         envelope: &mut Envelope,
         deferred: &mut Vec<DeferredReply>,
     ) -> Option<Box<Self>> {
-        match decision.into() {
-            CompletionStep::Wait(stage) => {
+        match decision {
+            Decision::Wait(stage) => {
                 self.stage = Some(stage);
                 Some(self)
             }
-            CompletionStep::Complete(answer) => self
+            Decision::Complete(answer) => self
                 .reply(cx, hosting, answer, envelope, deferred)
                 .map(Box::new),
-            CompletionStep::Stranded => {
+            Decision::Stranded => {
                 let answer = texts::substitute_for_lost_answer();
                 self.reply(cx, hosting, answer, envelope, deferred)
                     .map(Box::new)
             }
-            CompletionStep::Undeliverable => {
+            Decision::Undeliverable => {
                 self.requester.fail(leaving::evicted_error(cx));
                 None
             }
-            CompletionStep::TimedOut(stage, fate) => {
+            Decision::TimedOut(stage, fate) => {
                 self.time_out(cx, ticket, &stage, fate).map(Box::new)
             }
         }
@@ -374,7 +371,7 @@ impl PendingRequests {
             .or_else(|| access::default_reason(&ask))
             .unwrap_or_default();
         let checks = CheckChanges::of(&verb, cx.node.views()).filter(|_| awaits_effect);
-        let deadline = Deadline::of(&ask, &verb);
+        let deadline = Deadline::of(&ask);
         let request = cx.new_request(verb, ask.who.name.clone(), reason, awaits_effect, only_at);
         let until = match (awaits_effect, &goal) {
             (false, _) => Until::Answered,

@@ -19,8 +19,8 @@ use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
 use quorum_arbiter::host::now;
 use quorum_core::change::Verb;
-use quorum_core::internal::ServiceRequests;
 use quorum_core::node::Answer;
+use quorum_core::node::ServiceRequests;
 use quorum_core::update::Reached;
 use std::collections::BTreeMap;
 
@@ -51,7 +51,7 @@ impl PendingRequests {
             Ok(false) => {
                 let is_stale = !cx.node.lease().acts(now());
                 ask.reply
-                    .record_freshness(cx.node.copy().position(), is_stale);
+                    .record_freshness(cx.node.replica().position(), is_stale);
                 return Some(ask);
             }
             Ok(true) if cx.node.has_left() => ask.reply.fail(leaving::has_left_error(cx)),
@@ -88,7 +88,7 @@ impl PendingRequests {
         for (ticket, (mut ask, answer)) in std::mem::take(&mut self.barriers.0) {
             let reached = match &answer {
                 None => Reached::NotYet,
-                Some(Answer::Done { position, .. }) => cx.node.copy().reached(*position),
+                Some(Answer::Done { position, .. }) => cx.node.replica().reached(*position),
                 Some(Answer::Refused { .. } | Answer::TooOld | Answer::Unknown { .. }) => {
                     Reached::Never
                 }
@@ -103,7 +103,8 @@ impl PendingRequests {
             }
             cx.node.forget(ticket);
             if reached == Reached::Yes {
-                ask.reply.record_freshness(cx.node.copy().position(), false);
+                ask.reply
+                    .record_freshness(cx.node.replica().position(), false);
                 self.ready_reads.push(ask);
             } else if ask.verb == Method::Post {
                 ask.reply.fail(held_request_error());

@@ -11,8 +11,7 @@ use crate::status::builder::Sources;
 use crate::status::encoder::StatusEncoder;
 use crate::status::{listing, view};
 use quorum_api::admin::Problem;
-use quorum_api::documents::{GroupFacts, Plan, PlanWithFencing, StatusWithHealth};
-use quorum_api::extensible::Fields;
+use quorum_api::documents::{GroupFacts, Plan};
 use quorum_api::requests::{
     GetEvents, GetWaiting, PlanNetworkFails, PlanNodeFails, Waits, WatchConfig,
 };
@@ -57,20 +56,12 @@ pub(crate) fn show_status(sources: Sources<'_>, pending: &PendingRequests, ask: 
             }
         });
         found.conditions.extend(queued);
-        let rest = StatusWithHealth::from(Fields::<StatusWithHealth> {
-            status: found.status,
-            health: Some(found.health),
-            conditions: Some(listing::documents(&found.conditions)),
-            headline: found.headline,
-            profile: node.views().cluster.profile.clone(),
-            group_facts,
-            fencing: BTreeMap::new(),
-            roll: node
-                .views()
-                .open_roll()
-                .map(|_| crate::roll::status::document(&node, now)),
-            parents: crate::status::instances::documents(&node, now),
-        });
+        let mut rest = found.status;
+        rest.conditions = listing::documents(&found.conditions);
+        rest.profile.clone_from(&node.views().cluster.profile);
+        rest.group_facts = group_facts;
+        rest.roll = (node.views().open_roll()).map(|_| crate::roll::status::document(&node, now));
+        rest.parents = crate::status::instances::documents(&node, now);
         let groups = node.views().groups.values();
         encoder.finish(
             &rest,
@@ -80,7 +71,7 @@ pub(crate) fn show_status(sources: Sources<'_>, pending: &PendingRequests, ask: 
 }
 
 pub(crate) fn show_config(cx: &Context, ask: Ask, above: String) {
-    let database = cx.node.copy().database().reader_snapshot();
+    let database = cx.node.replica().database().reader_snapshot();
     let reader = secrets::Reader::of(&ask);
     ask.reply.answer_in_background(move || {
         let values = database.below(&above);
@@ -181,19 +172,15 @@ fn reply_with_plan(
     let (node, times, now) = (sources.cx.node.take_snapshot(), sources.cx.times, clock());
     let problems = sources.common_problems();
     ask.reply.answer_in_background(move || {
-        let plan = predict(&node, now);
+        let mut plan = predict(&node, now);
         let affected = plan
             .groups
             .iter()
             .filter_map(|fate| node.views().groups.get(&fate.group));
-        let fencing = crate::status::fencing::documents(&node, &times, now, affected).collect();
-        let conditions = listing::documents(&problems(&node, now));
-        PlanWithFencing::from(Fields::<PlanWithFencing> {
-            plan,
-            fencing,
-            conditions,
-            remarks: Vec::from_iter(remark.map(str::to_owned)),
-        })
+        plan.fencing = crate::status::fencing::documents(&node, &times, now, affected).collect();
+        plan.conditions = listing::documents(&problems(&node, now));
+        plan.remarks.extend(remark.map(str::to_owned));
+        plan
     });
 }
 

@@ -178,7 +178,7 @@ impl Part for Watches {
     /// Sends each watcher its new changes, without blocking.
     fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
         self.resumptions.take(wait);
-        let (replica, resume) = (cx.node.copy(), self.resumptions.sender());
+        let (replica, resume) = (cx.node.replica(), self.resumptions.sender());
         self.all.retain_mut(|watch| watch.poll(replica, &resume));
         wait.on(Topics::POSITION.only_if(!self.all.is_empty()));
     }

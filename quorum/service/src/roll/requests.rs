@@ -7,7 +7,6 @@ use crate::disks::hosting::Hosting;
 use quorum_api::admin::Problem;
 use quorum_api::requests::{CancelRoll, HaltRoll, RetryRoll, SkipInRoll, StartRoll, Terms};
 use quorum_core::change::{Verb, code};
-use quorum_core::level::Level;
 use quorum_core::roll::{Reboot, Spec};
 use serde_json::{Map, Value, json};
 
@@ -28,15 +27,15 @@ pub(crate) fn start(cx: &Context, hosting: &Hosting, ask: &Ask) -> ParsedChange 
     spec.settle_s = request.settle_s.unwrap_or(spec.settle_s);
     spec.group_settle_s = request.settle_s.unwrap_or(spec.group_settle_s);
     check_first_disk(cx, hosting)?;
-    change(
-        cx,
+    Ok((
         Verb::StartRoll {
             spec,
             nodes: request.nodes,
             yes: request.yes,
             at_ms: clock().clock.wall_ms,
         },
-    )
+        None,
+    ))
 }
 
 /// Refuses unknown fields. If a misspelt `nodes` were ignored, every node would reboot.
@@ -63,32 +62,21 @@ fn check_first_disk(cx: &Context, hosting: &Hosting) -> Result<(), Problem> {
     Err(Problem::new(code::REFUSED, what, "qctl cluster check"))
 }
 
-pub(crate) fn halt(cx: &Context, _: HaltRoll) -> ParsedChange {
-    change(cx, Verb::HaltRoll)
+pub(crate) fn halt(_: HaltRoll) -> ParsedChange {
+    Ok((Verb::HaltRoll, None))
 }
 
-pub(crate) fn retry(cx: &Context, RetryRoll { yes, .. }: RetryRoll) -> ParsedChange {
+pub(crate) fn retry(RetryRoll { yes, .. }: RetryRoll) -> ParsedChange {
     let at_ms = clock().clock.wall_ms;
-    change(cx, Verb::RetryRoll { yes, at_ms })
+    Ok((Verb::RetryRoll { yes, at_ms }, None))
 }
 
-pub(crate) fn skip(cx: &Context, SkipInRoll { node, yes, .. }: SkipInRoll) -> ParsedChange {
-    change(cx, Verb::SkipInRoll { node, yes })
+pub(crate) fn skip(SkipInRoll { node, yes, .. }: SkipInRoll) -> ParsedChange {
+    Ok((Verb::SkipInRoll { node, yes }, None))
 }
 
-pub(crate) fn cancel(cx: &Context, CancelRoll { yes, .. }: CancelRoll) -> ParsedChange {
-    change(cx, Verb::CancelRoll { yes })
-}
-
-/// Checks the level on this node, because an older owner could not even decode the verb.
-fn change(cx: &Context, verb: Verb) -> ParsedChange {
-    let level = cx
-        .node
-        .views()
-        .cluster
-        .require_level(Level::THREE, "a roll");
-    level.map_err(|refusal| Problem::new(refusal.code, refusal.text, ""))?;
-    Ok((verb, None))
+pub(crate) fn cancel(CancelRoll { yes, .. }: CancelRoll) -> ParsedChange {
+    Ok((Verb::CancelRoll { yes }, None))
 }
 
 #[cfg(test)]

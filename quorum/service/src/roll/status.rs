@@ -5,7 +5,6 @@ use crate::base::conditions::{ClusterDetails, Condition};
 use crate::base::{Context, clock};
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{RollNode, RollState, RollStatus};
-use quorum_core::node::internal::Reporting;
 use quorum_core::node::{Node, Now};
 use quorum_core::placement::TurnProgress;
 use quorum_core::roll::{End, Stage};
@@ -17,7 +16,7 @@ pub(crate) fn show(cx: &Context, ask: Ask) {
 }
 
 pub(crate) fn document(node: &Node, now: Now) -> RollStatus {
-    let database = node.copy().database();
+    let database = node.replica().database();
     let roll = database.views().roll.as_ref();
     let turns = node.facts(now.at).roll_progress(database, now.clock);
     let spec = roll.map(|roll| roll.spec.clone()).unwrap_or_default();

@@ -13,8 +13,7 @@ use crate::status::metrics;
 use crate::watchdog::requests as watchdog;
 use crate::{power, roll, secrets};
 use quorum_api::admin::Problem;
-use quorum_api::requests::internal::Kind;
-use quorum_api::requests::{FindPeer, GetConfig, PlanConfig};
+use quorum_api::requests::{FindPeer, GetConfig, Kind, PlanConfig};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::change::{Verb, code};
@@ -152,8 +151,7 @@ impl Service {
             }),
             Kind::SetProfile => Member(|s, ask| {
                 ask.parse_and_handle(|ask, request| {
-                    let versions = s.versions.document(&s.cx, &s.hosting);
-                    profile::start(&mut s.cx, &mut s.queries, &versions, ask, request);
+                    profile::start(&mut s.cx, &mut s.queries, ask, request);
                 });
             }),
             Kind::Invite => Member(|s, ask| {
@@ -214,18 +212,16 @@ impl Service {
             Kind::RemovePower => Change(|_, ask| power::requests::remove(ask.read()?)),
             Kind::FenceNode => Change(|s, ask| power::requests::fence(&s.cx, ask)),
             Kind::StartRoll => Change(|s, ask| roll::requests::start(&s.cx, &s.hosting, ask)),
-            Kind::HaltRoll => Change(|s, ask| roll::requests::halt(&s.cx, ask.read()?)),
-            Kind::RetryRoll => Change(|s, ask| roll::requests::retry(&s.cx, ask.read()?)),
-            Kind::SkipInRoll => Change(|s, ask| roll::requests::skip(&s.cx, ask.read()?)),
-            Kind::CancelRoll => Change(|s, ask| roll::requests::cancel(&s.cx, ask.read()?)),
+            Kind::HaltRoll => Change(|_, ask| roll::requests::halt(ask.read()?)),
+            Kind::RetryRoll => Change(|_, ask| roll::requests::retry(ask.read()?)),
+            Kind::SkipInRoll => Change(|_, ask| roll::requests::skip(ask.read()?)),
+            Kind::CancelRoll => Change(|_, ask| roll::requests::cancel(ask.read()?)),
             Kind::AddNetwork => Change(|_, ask| changes::add_network(ask.read()?)),
             Kind::SetNetwork => Change(|_, ask| changes::set_network(ask.read()?)),
             Kind::RemoveNetwork => Change(|_, ask| changes::remove_network(ask.read()?)),
             Kind::StartCluster => Change(|_, ask| changes::start_cluster(ask.read()?)),
             Kind::StopCluster => Change(|_, ask| changes::stop_cluster(ask.read()?)),
-            Kind::HoldCluster => {
-                Change(|s, ask| changes::hold_cluster(&s.cx.node.views().cluster, ask.read()?))
-            }
+            Kind::HoldCluster => Change(|_, ask| changes::hold_cluster(ask.read()?)),
             Kind::UnholdCluster => Change(|_, ask| changes::unhold_cluster(ask.read()?)),
             Kind::AcceptNoAptpl => Change(|_, ask| changes::accept_no_aptpl(ask.read()?)),
             Kind::WantDisk => Change(|_, ask| changes::want_disk(ask.read()?)),
@@ -234,7 +230,7 @@ impl Service {
                 Change(|s, ask| s.versions.level_change(&s.cx, &s.hosting, ask))
             }
             Kind::SetSecret => Handler::PreparedChange(|s, ask| s.secrets.propose(&mut s.cx, ask)),
-            Kind::RemoveSecret => Change(|s, ask| secrets::remove_change(&s.cx, ask.read()?)),
+            Kind::RemoveSecret => Change(|_, ask| secrets::remove_change(ask.read()?)),
             Kind::OpenAccess => Change(|s, ask| access::open_access(&s.cx, ask.read()?)),
             Kind::CloseAccess => Change(|_, _| access::close_access()),
             Kind::GrantAccess => Change(|s, ask| access::grant_access(&s.cx, ask.read()?)),

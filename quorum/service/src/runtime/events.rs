@@ -20,7 +20,7 @@ use crate::status::alerts;
 use quorum_arbiter::host::now;
 use quorum_core::arbitration::NodeNumber;
 use quorum_core::node::Message;
-use quorum_core::resource::internal::{StepAnswer, Stepping};
+use quorum_core::resource::{StepAnswer, Stepping};
 use quorum_core::update::ReplicationMessage;
 use quorum_net::comms::RecordEvent;
 
@@ -98,12 +98,12 @@ impl Service {
             Event::BeatsQueued => self.handle_queued_beats(),
             Event::Beat(event) => self.links.on_beat_event(&mut self.cx, event),
             Event::Record(event) => self.on_record_event(event),
-            Event::Disk(slot, news, ownership) => {
+            Event::Disk(slot, update, ownership) => {
                 // Both parts learn of any change that concerns them from a topic.
-                self.destroy.without_waking().on_disk_update(slot, &news);
+                self.destroy.without_waking().on_disk_update(slot, &update);
                 self.disks
                     .without_waking()
-                    .on_disk_update(&mut self.cx, slot, *news, ownership);
+                    .on_disk_update(&mut self.cx, slot, *update, ownership);
             }
             Event::DiskFound(slot, place, found) => {
                 self.disks
@@ -199,13 +199,12 @@ impl Service {
                 &mut self.hosting,
                 guest,
             ),
-            _ => {}
         }
     }
 
     fn on_message(&mut self, from: NodeNumber, message: Message) {
         // An evicted node gets no secrets and makes no changes. It only reports what it has applied.
-        let is_progress = matches!(message, Message::Parcel(ReplicationMessage::Report(_)));
+        let is_progress = matches!(message, Message::Replication(ReplicationMessage::Report(_)));
         if self.links.is_departing(from) && !is_progress {
             return;
         }
@@ -216,7 +215,7 @@ impl Service {
             Message::Looked {
                 ticket: FACTS_TICKET,
                 look,
-            } => self.machine_facts.record_facts(&self.cx, from, &look),
+            } => self.machine_facts.record_facts(from, &look),
             Message::Look { ticket } => {
                 self.self_check
                     .start_self_check(&self.cx, &self.alerts, &self.disks, from, ticket);
@@ -253,12 +252,10 @@ impl Service {
             | Message::Has { .. }
             | Message::GivenUp { .. }
             | Message::Seen { .. } => self.queries.on_reply(from, message),
-            Message::Parcel(_)
+            Message::Replication(_)
             | Message::Reports(_)
-            | Message::State(_)
-            | Message::States(_)
-            | Message::StateDelta(_)
-            | Message::StateDeltas(_)
+            | Message::EarlyReport
+            | Message::EarlyDelta
             | Message::WantState
             | Message::WantStates(_)
             | Message::Ask { .. }
@@ -269,8 +266,7 @@ impl Service {
             | Message::Everywhere { .. }
             | Message::Profile { .. }
             | Message::HandedOver
-            | Message::Greeting
-            | _ => self.cx.node.message(clock(), from, message),
+            | Message::Greeting => self.cx.node.message(clock(), from, message),
         }
     }
 

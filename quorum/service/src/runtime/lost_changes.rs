@@ -93,7 +93,7 @@ impl LostChanges {
 
     /// Lists the changes of a replica. Call this before its file is renamed.
     pub(super) fn on_set_aside(&mut self, aside: &SetAsideReplica, writer: &StoreWriter) {
-        if self.accepted.take() != Some(aside.copy.database().standing()) {
+        if self.accepted.take() != Some(aside.replica.database().standing()) {
             let changes = aside.changes().into_iter();
             let entries = changes.map(|(id, change)| Entry::new(id, change));
             self.changes.extend(entries);
@@ -104,7 +104,7 @@ impl LostChanges {
     /// Forgets the lost changes, and those of the present replica if it contradicts the log.
     pub(super) fn accept(&mut self, cx: &Context, writer: &StoreWriter) {
         let is_given_up = cx.node.contradiction().is_some_and(|it| it.node == cx.me);
-        self.accepted = is_given_up.then(|| cx.node.copy().database().standing());
+        self.accepted = is_given_up.then(|| cx.node.replica().database().standing());
         self.changes.retain(|entry| !entry.is_lost);
         self.store(writer);
     }
@@ -113,7 +113,7 @@ impl LostChanges {
     pub(super) fn poll(&mut self, cx: &mut Context, writer: &StoreWriter, wait: &mut Wait<'_>) {
         if self.changes.iter().any(|entry| !entry.is_lost) {
             if cx.node.has_current_replica(now()) {
-                let log = cx.node.copy().database();
+                let log = cx.node.replica().database();
                 self.changes.retain_mut(|entry| {
                     entry.is_lost |= entry.is_missing_in(log);
                     entry.is_lost

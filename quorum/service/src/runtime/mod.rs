@@ -25,7 +25,7 @@
 
 mod dispatch;
 mod events;
-pub mod internal;
+pub mod fuzzing;
 mod lost_changes;
 mod node_watch;
 mod outputs;
@@ -220,6 +220,7 @@ impl Service {
         if self.cx.node.next_deadline().is_some_and(|due| now() >= due) {
             self.cx.node.tick(clock());
         }
+        crate::membership::versions::stop_in_earlier_cluster(&mut self.cx);
         self.cx.changed |= Topics::INPUT;
         self.follow_node();
         if self.run_parts(now()) {

@@ -5,11 +5,10 @@
 use crate::base::Context;
 use crate::base::schedule::Topics;
 use quorum_core::Instant;
-use quorum_core::copies::internal::may_lose_partition;
+use quorum_core::copies::may_lose_partition;
 use quorum_core::ids::{Incarnation, NodeNumber, Position};
 use quorum_core::level::Level;
 use quorum_core::membership::{Lease, PeerView, Role};
-use quorum_core::node::internal::{Reporting, connected_nodes, reported_levels};
 use quorum_net::comms::SMALL_CLUSTER_NODES_MAX;
 use std::time::Duration;
 
@@ -66,7 +65,7 @@ impl NodeWatch {
         });
         let have_peers_changed = self.should_announce_peers(cx, at);
         let reports = node.reports().iter();
-        let reports = reports.map(|(node, report)| (*node, report.life, report.number));
+        let reports = reports.map(|(node, report)| (*node, report.incarnation, report.number));
         cx.changed |= Topics::RENEWAL.only_if(replace(&mut self.lease, lease))
             | Topics::STANDING.only_if(replace(&mut self.standing, standing))
             | Topics::PEERS.only_if(have_peers_changed)
@@ -91,8 +90,8 @@ impl NodeWatch {
                 view
             });
             replace_all(&mut self.peers, peers)
-                | replace_all(&mut self.levels, reported_levels(node))
-                | replace_all(&mut self.connected, connected_nodes(node))
+                | replace_all(&mut self.levels, node.reported_levels())
+                | replace_all(&mut self.connected, node.connected_nodes())
         })
     }
 

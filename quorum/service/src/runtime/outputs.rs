@@ -3,11 +3,9 @@
 use super::Service;
 use crate::base::event_text;
 use crate::base::schedule::Topics;
-use quorum_core::internal::outputs::NodeOutput;
-use quorum_core::internal::{PartReply, ServicePart, ServiceRequests};
 use quorum_core::level::Level;
-use quorum_core::node::Output;
-use quorum_core::resource::internal::Stepping;
+use quorum_core::node::{Output, PartReply, ServicePart, ServiceRequests};
+use quorum_core::resource::Stepping;
 use quorum_net::comms::Outgoing;
 
 impl Service {
@@ -15,44 +13,44 @@ impl Service {
         let mut datagrams = Vec::new();
         while let Some(output) = self.next_output() {
             self.cx.changed |= Topics::INPUT;
-            match output.into() {
-                NodeOutput::Datagram(to, datagram) => {
+            match output {
+                Output::Datagram(to, datagram) => {
                     datagrams.push(Outgoing {
                         to,
                         bytes: datagram.to_bytes_with_level(Level::NEWEST),
                         turn: datagram.heartbeat_number(),
                     });
                 }
-                NodeOutput::Packet(to, packet) => datagrams.push(Outgoing {
+                Output::Packet(to, packet) => datagrams.push(Outgoing {
                     to,
                     bytes: packet.to_bytes(Level::NEWEST),
                     turn: packet.turn(),
                 }),
-                NodeOutput::Message(to, message) => self.cx.send(&to, &message),
-                NodeOutput::HealthCheck(output) => {
+                Output::Message(to, message) => self.cx.send(&to, &message),
+                Output::HealthCheck(output) => {
                     self.history.on_check_output(&self.cx, &output);
                     self.resources.on_check_output(&self.cx, *output);
                 }
-                NodeOutput::Power(output) => self.fence_agents.execute(&self.cx, *output),
-                NodeOutput::Monitor(order) => self.resources.execute(&self.cx, order),
-                NodeOutput::Answer { ticket, answer } => self.pending.on_reply(ticket, answer),
-                NodeOutput::Everywhere { ticket, .. } => self.pending.on_applied_everywhere(ticket),
-                NodeOutput::SetAside(aside) => {
+                Output::Power(output) => self.fence_agents.execute(&self.cx, *output),
+                Output::Monitor(order) => self.resources.execute(&self.cx, order),
+                Output::Answer { ticket, answer } => self.pending.on_reply(ticket, answer),
+                Output::Everywhere { ticket, .. } => self.pending.on_applied_everywhere(ticket),
+                Output::SetAside(aside) => {
                     self.stored.set_aside(&aside);
                     self.cx
                         .journal
                         .log_event(event_text::set_aside_event(aside.why));
                 }
-                NodeOutput::Event(quorum_core::node::Event::TermEnded { .. })
+                Output::Event(quorum_core::node::Event::TermEnded { .. })
                     if self.disks.refuses_log(&self.cx) => {}
-                NodeOutput::Event(event) => {
+                Output::Event(event) => {
                     if let Some(happening) = event_text::node_event(&event, &self.cx.node) {
                         self.cx.journal.log_event(happening);
                     }
                 }
                 // `next_output` has already passed disk and log commands to the quorum disk
                 // manager.
-                NodeOutput::Disk(_) | NodeOutput::Log(_) => {}
+                Output::Disk(_) | Output::Log(_) => {}
             }
         }
         while let Some(reply) = self.cx.node.poll_part_reply() {

@@ -31,7 +31,7 @@ impl Part for StoredReplica {
     type Uses<'a> = ();
 
     fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
-        if !self.writer.catch_up(cx.node.copy().database()) {
+        if !self.writer.catch_up(cx.node.replica().database()) {
             wait.until([now() + CATCH_UP_INTERVAL]);
         }
         self.lost.poll(cx, &self.writer, wait);
@@ -62,7 +62,7 @@ impl Service {
 
     /// Persists the replica's new records, and applies them to the parts.
     pub(super) fn persist_replica(&mut self) {
-        let (replica, before) = (self.cx.node.copy(), self.stored.position);
+        let (replica, before) = (self.cx.node.replica(), self.stored.position);
         if replica.position() == before {
             return;
         }
@@ -98,7 +98,7 @@ impl Service {
 
     /// Applies the changes after `before` that must take effect before any part runs.
     fn apply_cluster_changes(&mut self, before: Position) {
-        let replica = self.cx.node.copy();
+        let replica = self.cx.node.replica();
         departures::report_after(&self.cx, before);
         for happening in change_events_after(replica, before, clock().clock.wall_ms) {
             self.cx.journal.log_event(happening);

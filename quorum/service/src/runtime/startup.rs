@@ -42,20 +42,18 @@ use crate::requests::pending::PendingRequests;
 use crate::requests::watches::Watches;
 use crate::status::alerts::{AlertOrigin, Alerts};
 use quorum_arbiter::host::node_files::Places;
-use quorum_arbiter::internal::{memory, oom};
+use quorum_arbiter::process::{memory, oom};
 use quorum_core::Instant;
-use quorum_core::arbitration::Mode;
-use quorum_core::arbitration::NodeNumber;
+use quorum_core::arbitration::{Mode, NodeNumber};
 use quorum_core::ids::Incarnation;
-use quorum_core::node::internal::{ProfileChanges, Reporting};
-use quorum_core::node::{Node, Origin};
-use quorum_core::resource::internal::Stepping;
+use quorum_core::node::{Node, Origin, ProfileChanges};
+use quorum_core::resource::Stepping;
 use quorum_net::comms::{BeatEvent, Beats, Records};
 use quorum_net::identity::Identity;
 use quorum_net::invite::Invitations;
 use quorum_net::random;
 use quorum_net::seat::{Seat, profile_of};
-use scsi::internal::files::{Readers, create_dirs, open_for};
+use scsi::host::files::{Readers, create_dirs, open_for};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;
@@ -88,6 +86,10 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
     let journal = Journal::open(&places.state)?;
     let for_alerts = journal.reader_from_now();
     let (store, replica, notices) = Store::open(&places.state, Some(cluster))?;
+    let views = replica.database().views();
+    if views.needs_migration() && quorum_resources::monitor::has_resources(&places.run)? {
+        return Err(ServeError::EarlierLevel(views.cluster.level));
+    }
     // The founding node is recognized by its seat, which lists no other nodes. Any other node
     // without a replica reads the log to learn whether it may contend for the disk. Under SCSI-2,
     // however, the log is unreadable while another node holds the disk. In that mode, a node is
@@ -147,17 +149,16 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         cluster,
         me,
         fingerprint: identity.fingerprint().to_string(),
-        life: incarnation,
+        incarnation,
         times,
         by_signals: true,
-        copy: replica.clone(),
+        replica: replica.clone(),
         known: known.collect(),
         belongs,
     };
     let clock = clock();
     let mut node = Node::new(origin, clock)
         .with_packets()
-        .without_released_states()
         .with_size(crate::groups::guests::host_capacity());
     node.enable_steps();
     if let Some(boot) = hosting.fresh_boot(&places.run) {
@@ -313,7 +314,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             storage: timers.add(crate::groups::unfenced::StorageGuard::open(&places.run)?),
             health_checks,
             held,
-            parameter_updates: quorum_resources::kinds::internal::ParameterUpdates::default(),
+            parameter_updates: quorum_resources::kinds::ParameterUpdates::default(),
             rights: timers.add(rights),
             fitness,
             follower: timers.add(follower),

@@ -12,7 +12,7 @@ use quorum_core::change::{Change, Verb};
 use quorum_core::database::{Database, Transaction, TransactionPayload};
 use quorum_core::disks::manager::{LogJob, Slot, SlotEvent};
 use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
-use quorum_core::placement::Seen;
+use quorum_core::placement::Facts;
 use quorum_core::update::Record;
 use quorum_net::identity::Identity;
 use quorum_net::seat::Seat;
@@ -50,7 +50,7 @@ fn service(dir: &Path) -> Service {
         epoch: Epoch(1),
         place: 1,
     };
-    let effects = Change::from(verb).validate(&Database::new(), &Seen::default(), position);
+    let effects = Change::from(verb).validate(&Database::new(), &Facts::default(), position);
     let first = Transaction {
         cluster,
         position,
@@ -103,7 +103,7 @@ fn step(service: &mut Service) {
 /// Runs the service, and returns whether it begins a new epoch.
 fn begins_new_epoch(service: &mut Service) -> bool {
     let began = Instant::now();
-    let epoch = |service: &Service| service.cx.node.copy().position().epoch;
+    let epoch = |service: &Service| service.cx.node.replica().position().epoch;
     let before = epoch(service);
     while epoch(service) == before && began.elapsed() < TIMEOUT {
         step(service);
@@ -152,11 +152,11 @@ fn a_disk_that_is_lost_while_its_log_is_opened_is_won_again() {
         }
         let events = std::iter::from_fn(|| service.inbox.recv_timeout(Duration::ZERO).ok());
         let (new, rest): (Vec<_>, Vec<_>) = events.partition(
-            |event| matches!(event, Input::Common(Event::Disk(_, news, _)) if matches!(**news, SlotEvent::Log(..))),
+            |event| matches!(event, Input::Common(Event::Disk(_, update, _)) if matches!(**update, SlotEvent::Log(..))),
         );
         log_events.extend(new);
         others.extend(rest);
-        let is_end = |event: &Input| matches!(event, Input::Common(Event::Disk(_, news, _)) if matches!(**news, SlotEvent::Ended(_)));
+        let is_end = |event: &Input| matches!(event, Input::Common(Event::Disk(_, update, _)) if matches!(**update, SlotEvent::Ended(_)));
         others.iter().any(is_end)
     });
     // Deliver the log's events last, as if the thread that opened it had been delayed.

@@ -30,7 +30,7 @@ impl Holdings {
 
 /// Returns the current value of a secret, or a message for the operator.
 pub(crate) fn read(cx: &Context, name: &str) -> Result<SecretValue, String> {
-    let id = SecretId::current(cx.node.copy().database(), name);
+    let id = SecretId::current(cx.node.replica().database(), name);
     let id = id.ok_or_else(|| secret::unknown_secret_text(name))?;
     let value = cx.secrets.values.get(&id).cloned();
     value.ok_or_else(|| format!("the current value of the secret {name} is missing"))
@@ -38,7 +38,7 @@ pub(crate) fn read(cx: &Context, name: &str) -> Result<SecretValue, String> {
 
 /// Returns the names of the online nodes that lack the current value of a secret.
 pub(crate) fn nodes_lacking(cx: &Context, name: &str) -> Vec<String> {
-    let id = SecretId::current(cx.node.copy().database(), name);
+    let id = SecretId::current(cx.node.replica().database(), name);
     online_names(cx, |node| id.as_ref().is_none_or(|id| !has(cx, node, id)))
 }
 
@@ -69,7 +69,7 @@ fn online_names(cx: &Context, is_selected: impl Fn(NodeNumber) -> bool) -> Vec<S
 
 pub(super) fn unfit_groups(cx: &Context) -> BTreeMap<String, String> {
     let mut unfit = BTreeMap::new();
-    if SecretId::all_current(cx.node.copy().database()).all(|id| has(cx, cx.me, &id)) {
+    if SecretId::all_current(cx.node.replica().database()).all(|id| has(cx, cx.me, &id)) {
         return unfit;
     }
     for group in cx.node.views().groups_in(Subset::WithSecrets) {
@@ -85,7 +85,7 @@ pub(super) fn unfit_groups(cx: &Context) -> BTreeMap<String, String> {
 /// Returns a condition for each secret that an online node lacks.
 pub(crate) fn conditions(cx: &Context) -> impl Iterator<Item = Condition> {
     let online = recipients(cx).len() + 1;
-    SecretId::all_current(cx.node.copy().database()).filter_map(move |id| {
+    SecretId::all_current(cx.node.replica().database()).filter_map(move |id| {
         let (secret, nodes) = (id.name().to_owned(), nodes_lacking(cx, id.name()));
         let details = match nodes.len() {
             0 => return None,
@@ -98,7 +98,7 @@ pub(crate) fn conditions(cx: &Context) -> impl Iterator<Item = Condition> {
 
 /// Replies with the list of secrets.
 pub(crate) fn show(cx: &Context, ask: Ask) {
-    let database = cx.node.copy().database().reader_snapshot();
+    let database = cx.node.replica().database().reader_snapshot();
     let describe = |id: SecretId| {
         SecretInfo::from(Fields::<SecretInfo> {
             name: id.name().to_owned(),

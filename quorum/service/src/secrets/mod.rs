@@ -16,7 +16,7 @@ mod store;
 
 pub(crate) use delivery::rename_remarks;
 pub(crate) use holdings::{conditions, read, show};
-pub(crate) use proposal::{remove_change, require_level};
+pub(crate) use proposal::remove_change;
 pub(crate) use store::{StoreEvent, erase};
 
 use crate::base::schedule::{Part, Topics, Wait};
@@ -26,12 +26,11 @@ use delivery::Deliveries;
 use proposal::Proposal;
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
-use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
-use quorum_core::internal::Timed;
-use quorum_core::node::internal::has_applied_eviction;
+use quorum_core::node::has_applied_eviction;
 use quorum_core::resource::{Spec, Unit};
 use quorum_core::secret::{Action, SecretId};
+use quorum_core::{Instant, Timed};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -53,7 +52,7 @@ pub(crate) enum SecretMessage {
     Value(String, SecretValue),
 }
 
-/// The wire form of a [`SecretMessage`]. Sent from level 3 on.
+/// The wire form of a [`SecretMessage`].
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(tag = "question", rename = "secrets")]
 pub(crate) struct Notification {
@@ -122,7 +121,7 @@ impl Secrets {
                 cx.secrets.exchange.on_announcement(from, ids);
             }
             SecretMessage::Request(id) => {
-                let database = cx.node.copy().database();
+                let database = cx.node.replica().database();
                 if let Some(id) = SecretId::parse(&id).filter(|id| id.is_current(database)) {
                     SecretMessage::send_value(cx, from, &id);
                 }
@@ -136,7 +135,10 @@ impl Secrets {
     }
 
     fn accept(&mut self, cx: &Context, id: SecretId, value: SecretValue) {
-        if cx.secrets.exchange.accepts(cx.node.copy().database(), &id)
+        if cx
+            .secrets
+            .exchange
+            .accepts(cx.node.replica().database(), &id)
             && self.writing.insert(id.clone())
         {
             self.store.write(id, value);
@@ -190,7 +192,7 @@ impl Secrets {
         for action in cx
             .secrets
             .exchange
-            .poll(at, cx.node.copy().database(), &members)
+            .poll(at, cx.node.replica().database(), &members)
         {
             match action {
                 Action::Announce(to) => {

@@ -14,9 +14,7 @@ use quorum_api::requests::{RemoveSecret, SetSecret};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::change::{Verb, code};
-use quorum_core::level::Level;
 use quorum_core::secret::{self, SecretId};
-use quorum_core::views::Views;
 use std::time::Duration;
 
 /// How long a change waits for every member to store the value.
@@ -34,22 +32,15 @@ pub(super) struct Proposal {
     copy_deadline: Option<Instant>,
 }
 
-pub(crate) fn remove_change(cx: &Context, request: RemoveSecret) -> ParsedChange {
-    require_level(cx.node.views())?;
+pub(crate) fn remove_change(request: RemoveSecret) -> ParsedChange {
     Ok((Verb::RemoveSecret { name: request.name }, None))
-}
-
-pub(crate) fn require_level(views: &Views) -> Result<(), Problem> {
-    let allowed = views.cluster.require_level(Level::THREE, "a secret");
-    allowed.map_err(|refusal| Problem::new(refusal.code, refusal.text, ""))
 }
 
 /// Validates the request. An unchanged value keeps its version, and any other gets a new one.
 fn parse(cx: &Context, ask: &Ask) -> Result<(SecretId, SecretValue), Problem> {
     let SetSecret { name, value, .. } = ask.read()?;
-    require_level(cx.node.views())?;
     let invalid = |why: String| Problem::new(code::USAGE, why, "qctl secret set --help");
-    let database = cx.node.copy().database();
+    let database = cx.node.replica().database();
     let random = quorum_net::random::bytes().map_err(|why| not_ready(why.to_string()))?;
     let new =
         SecretId::new(&name, database.position(), u128::from_be_bytes(random)).map_err(invalid)?;
@@ -114,7 +105,7 @@ impl Secrets {
                     one.id.name()
                 );
                 one.ask.reply.fail(not_ready(why));
-            } else if one.id.is_obsolete(cx.node.copy().database()) || one.copy(cx, at) {
+            } else if one.id.is_obsolete(cx.node.replica().database()) || one.copy(cx, at) {
                 // The owner refuses an obsolete version, and gives the reason.
                 let remarks = remarks(cx, &one.id);
                 submit(cx, one.ask, &one.id, remarks);

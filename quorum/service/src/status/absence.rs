@@ -2,7 +2,7 @@
 
 use crate::base::conditions::{ClusterDetails, Condition, NodeDetails};
 use quorum_core::node::{Node, Now};
-use quorum_core::placement::internal::Facts;
+use quorum_core::placement::Facts;
 
 /// Returns a condition if the owner places no group yet because of its absence mark.
 pub(super) fn owner_wait(node: &Node, now: Now) -> Option<Condition> {
@@ -11,7 +11,7 @@ pub(super) fn owner_wait(node: &Node, now: Now) -> Option<Condition> {
     Some(NodeDetails::OwnsWhileAbsent { left_s }.about(owner))
 }
 
-pub(super) fn conditions(node: &Node, seen: &Facts<'_>, now: Now) -> Vec<Condition> {
+pub(super) fn conditions(node: &Node, seen: &Facts, now: Now) -> Vec<Condition> {
     let mut found = Vec::from_iter(owner_wait(node, now));
     let nodes = node.views().nodes.values();
     let others = nodes.filter(|one| one.name != seen.owner && seen.is_member(&one.name));

@@ -8,24 +8,22 @@ mod shared_record;
 use super::alerts::Alerts;
 use super::builder::Sources;
 use super::onsets::Onsets;
-use crate::base::Context;
-use crate::base::clock;
 use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
 use crate::base::question::Question;
 use crate::base::schedule::{Part, Results, Topics, Wait};
+use crate::base::{Context, clock};
 use crate::disks::Disks;
 use crate::disks::hosting::Hosting;
 use crate::groups::copies::Replication;
 use crate::history::Recorder;
 use episodes::EpisodeDriver;
 use quorum_arbiter::host::now;
-use quorum_core::alarms::internal::Symptom;
-use quorum_core::alarms::internal::due_times;
-use quorum_core::alarms::{Alarms, Announcement, Condition, Ledger, Observation, PLANNED_DELAY};
+use quorum_core::alarms::{
+    Alarms, Announcement, Condition, Ledger, Observation, PLANNED_DELAY, Symptom,
+};
 use quorum_core::database::Transaction;
 use quorum_core::ids::{ClusterId, NodeNumber};
-use quorum_core::level::Level;
 use quorum_core::membership::Role;
 use quorum_core::times::ClusterTimes;
 use quorum_core::views::Views;
@@ -54,7 +52,6 @@ const WATCH_INTERVAL_PER_GROUP: Duration = Duration::from_millis(2);
 
 impl Format for Ledger {
     const FILE_NAME: &'static str = "alarms";
-    const LEVEL: Level = Level::THREE;
 
     fn question(&self) -> Question {
         let ledger = wire::to_bytes(self);
@@ -239,7 +236,7 @@ impl Part for AlarmDriver {
                 let found = assess(&mut drop);
                 Digest {
                     is_at_risk: found.is_at_risk,
-                    summary: found.health.summary.join("; "),
+                    summary: found.status.health.summary.join("; "),
                     symptoms: watched.map(|(interrupted, record)| {
                         record.select(episodes::symptoms(&found, &interrupted))
                     }),
@@ -261,7 +258,7 @@ impl Part for AlarmDriver {
             .publish(cx, self.machine.ledger(), &self.seen, is_source);
         self.episodes
             .poll(cx, &self.machine, &self.seen, symptoms.as_deref());
-        wait.until(due_times(&self.machine, &self.seen));
+        wait.until(self.machine.due_times(&self.seen));
         // One announcement can make another due.
         wait.until((!announcements.is_empty()).then(|| at + RUN_INTERVAL_MIN));
         wait.on(Topics::CLUSTER | Topics::HOSTS);

@@ -19,20 +19,19 @@ use crate::base::journal::{Event, Reader};
 use crate::groups::failures;
 use crate::roll;
 use delivery::{Deliveries, Shared};
-use quorum_arbiter::internal::children::wait_within;
-use quorum_arbiter::internal::oom::spawn_unprotected;
 use quorum_arbiter::keeper::unblock_signals;
-use quorum_core::alarms::internal::Step;
+use quorum_arbiter::process::children::wait_within;
+use quorum_arbiter::process::oom::spawn_unprotected;
+use quorum_core::alarms::Step;
 use quorum_core::database::Database;
 use quorum_core::ids::NodeNumber;
 use quorum_core::views::{Alert, is_chosen};
 use std::collections::BTreeMap;
-use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 /// Timeout of an alert program, the same as in Pacemaker.
 const RUN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -194,7 +193,7 @@ fn environment(event: &Event, origin: &AlertOrigin, nodes: &BTreeMap<String, i64
             (node, text)
         }
         Alert::Resource(..) => (about(2), event.text.clone()),
-        Alert::Cluster | _ => (origin.node.clone(), event.text.clone()),
+        Alert::Cluster => (origin.node.clone(), event.text.clone()),
     };
     let number = nodes.get(&node).map(i64::to_string).unwrap_or_default();
     let us = crate::base::journal::unix_micros(event).unwrap_or_default();
@@ -239,7 +238,7 @@ fn environment(event: &Event, origin: &AlertOrigin, nodes: &BTreeMap<String, i64
                 ("CRM_alert_exec_time", figure("took_ms")),
             ]);
         }
-        Alert::Node(_) | Alert::Cluster | _ => {}
+        Alert::Node(_) | Alert::Cluster => {}
     }
     all
 }

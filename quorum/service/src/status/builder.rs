@@ -40,8 +40,9 @@ impl Sources<'_> {
         let assess = self.assessment(now);
         move || {
             let mut groups = Vec::new();
-            let status = assess(&mut |group| groups.push(group.document)).status;
-            Status { groups, ..status }
+            let mut status = assess(&mut |group| groups.push(group.document)).status;
+            status.groups = groups;
+            status
         }
     }
 

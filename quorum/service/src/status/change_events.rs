@@ -19,11 +19,11 @@ const LATE_EVENT_THRESHOLD_MS: u64 = 10_000;
 /// skipped, because they may change thousands of times a second and would bury events such as a
 /// lost node.
 pub(crate) fn change_events_after(
-    copy: &DatabaseReplica,
+    replica: &DatabaseReplica,
     after: Position,
     wall_ms: u64,
 ) -> Vec<NewJournalEvent> {
-    let records = copy.records_after(after).into_iter().flatten();
+    let records = replica.records_after(after).into_iter().flatten();
     let mut events = Vec::new();
     for record in records {
         let transaction = record.transaction();

@@ -3,8 +3,8 @@
 //! The log records what changed, not which command changed it. This module therefore infers the
 //! verb from the changed keys. It never prints parameter values, because they may be secret.
 
+use quorum_core::change::ADMISSION_REASON;
 use quorum_core::database::{Effect, Value};
-use quorum_core::internal::is_admission;
 use quorum_core::secret;
 use quorum_core::views::split_instance_name;
 use quorum_core::views::{FieldWriter, form_of};
@@ -27,7 +27,7 @@ pub(crate) fn describe_change(who: &str, reason: &str, effects: &[Effect]) -> St
     let objects = group_by_object(effects);
     let is_admitted = |changes: &Changes<'_>| changes.new_value_of("fingerprint").is_some();
     let admitted = objects.get(&("nodes", user)).is_some_and(is_admitted);
-    if admitted && is_admission(reason) {
+    if admitted && (reason == ADMISSION_REASON) {
         return format!("{user} joined the cluster from {from}");
     }
     let actions =

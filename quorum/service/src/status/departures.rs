@@ -11,7 +11,7 @@ use quorum_core::ids::Position;
 
 /// Logs an event for each departure that this node has recorded after a position.
 pub(crate) fn report_after(cx: &Context, after: Position) {
-    for record in cx.node.copy().records_after(after).into_iter().flatten() {
+    for record in cx.node.replica().records_after(after).into_iter().flatten() {
         let transaction = record.transaction();
         if let TransactionPayload::Change(effects) = &transaction.what
             && transaction.owner == cx.me
@@ -31,7 +31,7 @@ fn departed_node(effect: &Effect) -> Option<&str> {
 }
 
 fn report(cx: &Context, name: &str) {
-    let views = cx.node.copy().database().views();
+    let views = cx.node.replica().database().views();
     let Some(node) = views.nodes.get(name).filter(|node| !node.evicted) else {
         return;
     };

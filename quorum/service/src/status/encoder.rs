@@ -1,7 +1,7 @@
 //! Encodes a status as JSON without holding the documents of all its groups, which take ten times
 //! the memory of their JSON.
 
-use quorum_api::documents::{Group, GroupFencing, StatusWithHealth};
+use quorum_api::documents::{Group, GroupFencing, Status};
 use serde::Serializer as _;
 use serde_json::{Result, Serializer, to_value, to_writer};
 
@@ -30,7 +30,7 @@ impl StatusEncoder {
     /// Returns the JSON of `rest`, with the added groups and their `fencing` in place of its own.
     pub(crate) fn finish(
         self,
-        rest: &StatusWithHealth,
+        rest: &Status,
         mut fencing: impl Iterator<Item = (String, GroupFencing)>,
     ) -> Result<Vec<u8>> {
         let (mut groups, fields) = (self.groups?, to_value(rest)?);

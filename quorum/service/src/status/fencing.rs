@@ -4,14 +4,12 @@ use crate::base::conditions::{Condition, GroupDetails};
 use crate::power::status::test_warnings;
 use quorum_api::documents::GroupFencing;
 use quorum_api::extensible::Fields;
-use quorum_core::fencing::internal::{all_storage, unaccepted_lease};
-use quorum_core::fencing::{FencingMethod, FencingWait, capabilities};
-use quorum_core::internal::tolerance;
+use quorum_core::fencing::{
+    FencingMethod, FencingWait, all_storage, capabilities, unaccepted_lease,
+};
 use quorum_core::level::Level;
-use quorum_core::node::internal::Reporting;
 use quorum_core::node::{Node, Now};
-use quorum_core::placement::internal::Facts;
-use quorum_core::placement::{State, Wait};
+use quorum_core::placement::{Facts, State, Wait, tolerance};
 use quorum_core::power::HEARTBEAT_WAIT;
 use quorum_core::times::ClusterTimes;
 use quorum_core::views::{Group, Views};
@@ -47,12 +45,7 @@ pub(crate) fn documents<'a>(
     let unproven: BTreeMap<&str, _> = views
         .nodes
         .values()
-        .filter_map(|one| {
-            Some((
-                one.name.as_str(),
-                test_warnings(views, one).into_iter().next()?,
-            ))
-        })
+        .filter_map(|one| Some((one.name.as_str(), test_warnings(one).into_iter().next()?)))
         .collect();
     groups.map(move |group| {
         let mut document = document(node, &seen, times, now, group);
@@ -70,7 +63,7 @@ pub(crate) fn documents<'a>(
                 .warning
                 .get_or_insert(format!("relies on power fencing, but {what}: {next}"));
         }
-        let of_disks = quorum_core::resource::internal::warnings(views, group);
+        let of_disks = quorum_core::data_disks::warnings(views, group);
         let all = document.warning.take().into_iter().chain(of_disks);
         document.warning = all.reduce(|first, next| format!("{first}. It also {next}"));
         (group.name.clone(), document)
@@ -79,7 +72,7 @@ pub(crate) fn documents<'a>(
 
 fn document(
     node: &Node,
-    seen: &Facts<'_>,
+    seen: &Facts,
     times: &ClusterTimes,
     now: Now,
     group: &Group,

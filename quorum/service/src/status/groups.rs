@@ -11,11 +11,9 @@ use crate::base::conditions::{Condition, GroupDetails, Machine, ResourceFault};
 use crate::groups::guests;
 use quorum_api::documents::{self, Group, GroupFacts, Resource};
 use quorum_api::extensible::Fields;
-use quorum_core::node::internal::longest_start_s;
 use quorum_core::node::{Node, Now};
-use quorum_core::placement::internal::Facts;
-use quorum_core::placement::{Failover, State, Wait};
-use quorum_core::resource::internal::GroupReport;
+use quorum_core::placement::{Facts, Failover, State, Wait};
+use quorum_core::resource::GroupReport;
 use quorum_core::resource::{self, GroupStage};
 use quorum_core::views::{self, Views};
 use std::collections::BTreeMap;
@@ -68,10 +66,10 @@ impl GroupState {
 /// Returns the settings and the status of all groups.
 pub(super) fn all<'a>(
     node: &'a Node,
-    seen: &'a Facts<'_>,
+    seen: &'a Facts,
     now: Now,
 ) -> impl Iterator<Item = (&'a views::Group, GroupStatus)> {
-    let database = node.copy().database();
+    let database = node.replica().database();
     let mut failovers = seen.failovers(database, now.clock);
     let retries = seen.next_retries(database, now.clock);
     let absence_wait = super::absence::owner_wait(node, now).map(|wait| wait.text());
@@ -103,7 +101,7 @@ pub(super) fn all<'a>(
 impl GroupStatus {
     fn new(
         node: &Node,
-        seen: &Facts<'_>,
+        seen: &Facts,
         group: &views::Group,
         planned: &State,
         failover: Failover,
@@ -117,7 +115,7 @@ impl GroupStatus {
             .or_else(|| reported.failing_check_or_job());
         let (mut state, mut why) = describe_state(planned, reported, fault.as_ref());
         let mut facts = facts(planned, reported, fault.as_ref());
-        facts.longest_start_s = longest_start_s(group);
+        facts.longest_start_s = group.longest_start_s();
         if let State::LeaseRuns(on) = planned
             && let Some(host) = node.views().nodes.get(on)
             && node.peer(host.number).is_some_and(|peer| peer.is_there)
@@ -234,7 +232,7 @@ impl GroupStatus {
         if !self.is_serving || group.are_main_resources_stopped() {
             return None;
         }
-        if let Some(only) = quorum_core::internal::narrowed_setting(group) {
+        if let Some(only) = quorum_core::change::narrowed_setting(group) {
             let only = only.to_owned();
             return Some(GroupDetails::Narrowed { only }.about(&group.name));
         }

@@ -7,7 +7,7 @@ use super::listing::{self, Problem};
 use super::nodes::{NodeState, NodeStatus};
 use crate::base::conditions::{Condition, Details, DiskDetails, Machine, NodeDetails};
 use quorum_api::documents::{Health, HealthState, Status};
-use quorum_core::internal::{Kind, Severity};
+use quorum_core::conditions::{Kind, Severity};
 use quorum_core::placement::Votes;
 use std::cmp::Reverse;
 
@@ -22,9 +22,6 @@ pub(crate) struct Assessment {
     pub(crate) conditions: Vec<Condition>,
     /// The status without its list of groups.
     pub(crate) status: Status,
-    pub(crate) health: Health,
-    /// The summary's line for the worst condition, shortened if necessary.
-    pub(crate) headline: Option<String>,
     /// Whether the cluster has lost a reserve that it needs to survive the next failure. `None`
     /// without an owner, and for a single node, which never had one.
     pub(crate) is_at_risk: Option<bool>,
@@ -73,9 +70,9 @@ impl Assessment {
         status.nodes = nodes.into_iter().map(|one| one.document).collect();
         conditions.sort_by_cached_key(|one| Reverse(one.severity));
         let first = lines.iter().min_by_key(|(severity, _)| Reverse(*severity));
+        status.headline = first.map(|(_, text)| fit_one_line(text));
+        status.health = Health::new(state, lines.into_iter().map(|(_, text)| text).collect());
         Self {
-            headline: first.map(|(_, text)| fit_one_line(text)),
-            health: Health::new(state, lines.into_iter().map(|(_, text)| text).collect()),
             conditions,
             status,
             is_at_risk,

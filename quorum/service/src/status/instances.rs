@@ -4,8 +4,7 @@ use super::resources::Resources;
 use crate::base::conditions::{Condition, GroupDetails};
 use quorum_api::documents::ParentGroup;
 use quorum_api::extensible::Fields;
-use quorum_core::internal::Kind;
-use quorum_core::node::internal::Reporting;
+use quorum_core::conditions::Kind;
 use quorum_core::node::{Node, Now};
 use quorum_core::placement::State;
 use quorum_core::views::{Group, Instances, Views, configured_name};
@@ -28,7 +27,7 @@ pub(crate) fn documents(node: &Node, now: Now) -> BTreeMap<String, ParentGroup> 
 pub(crate) fn states<'a>(node: &'a Node, now: Now, parent: &Group) -> Vec<(&'a Group, State)> {
     let instances = node.views().instances_of(&parent.name);
     let (database, seen) = (
-        node.copy().database(),
+        node.replica().database(),
         node.group_facts(now.at, &parent.name),
     );
     instances

@@ -5,7 +5,7 @@ use crate::base::conditions::{Condition, Details};
 use crate::base::journal::time_text;
 use quorum_api::documents;
 use quorum_api::extensible::Fields;
-use quorum_core::internal::Kind;
+use quorum_core::conditions::Kind;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 

@@ -50,10 +50,7 @@ pub(crate) fn metrics(sources: Sources<'_>, now: Now) -> impl FnOnce() -> Metric
     move || {
         let mut by_group = Vec::new();
         let Assessment {
-            status,
-            health,
-            conditions,
-            ..
+            status, conditions, ..
         } = assess(&mut |group| by_group.push(group_metrics(&group)));
         let mut groups = BTreeMap::new();
         for group in &by_group {
@@ -62,7 +59,7 @@ pub(crate) fn metrics(sources: Sources<'_>, now: Now) -> impl FnOnce() -> Metric
         let left = lease.runs_until.saturating_since(now.at);
         let states = ["online", "paused", "offline"];
         let mut metrics = Metrics::from(Fields::<Metrics> {
-            state: Some(health.state),
+            state: Some(status.health.state),
             by_node: status.nodes.iter().map(node_metrics).collect(),
             by_group,
             by_disk: disk_metrics(&status, set.as_ref()),

@@ -4,11 +4,10 @@ use super::view::ms;
 use crate::base::conditions::{Condition, Machine, NodeDetails};
 use crate::groups::guests;
 use quorum_api::documents::Node as NodeDocument;
+use quorum_core::conditions::Kind;
 use quorum_core::ids::NodeNumber;
-use quorum_core::internal::Kind;
 use quorum_core::node::{Node, Now};
-use quorum_core::placement::internal::{Facts, NodeFacts};
-use quorum_core::placement::{Gap, Votes};
+use quorum_core::placement::{Facts, Gap, NodeFacts, Votes};
 use quorum_core::views::Views;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -31,7 +30,7 @@ pub(super) enum NodeState {
 
 pub(super) fn all(
     node: &Node,
-    seen: &Facts<'_>,
+    seen: &Facts,
     now: Now,
     owner: Option<&str>,
     known: &[Condition],
@@ -40,7 +39,7 @@ pub(super) fn all(
         && known
             .iter()
             .any(|one| matches!(one.kind, Kind::HasLeft | Kind::Rejected));
-    let avoided = seen.quarantined_nodes(node.copy().database(), now.clock);
+    let avoided = seen.quarantined_nodes(node.replica().database(), now.clock);
     let counts_room = guests::tracks_capacity(node);
     let lagging: Vec<_> = node.lagging(now.at).collect();
     let mut nodes = Vec::new();
@@ -108,11 +107,7 @@ pub(super) fn lagging(node: &Node, now: Now) -> impl Iterator<Item = Condition> 
 
 /// Returns a condition for each working quorum disk or member that some member cannot reach.
 /// A failed rehearsal has a condition of its own.
-pub(super) fn missing_connections(
-    views: &Views,
-    seen: &Facts<'_>,
-    votes: &Votes,
-) -> Vec<Condition> {
+pub(super) fn missing_connections(views: &Views, seen: &Facts, votes: &Votes) -> Vec<Condition> {
     let is_settled = |node: &NodeFacts| node.member && node.up_for >= SETTLE_TIME;
     let mut found = Vec::new();
     for (name, node) in seen.nodes.iter().filter(|(_, node)| node.member) {

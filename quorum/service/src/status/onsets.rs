@@ -2,7 +2,7 @@
 
 use crate::base::conditions::Condition;
 use quorum_core::Instant;
-use quorum_core::internal::{Kind, Subject, Truth};
+use quorum_core::conditions::{Kind, Subject, Truth};
 use quorum_core::node::Now;
 use quorum_net::hosted::lock;
 use std::collections::HashMap;

@@ -2,11 +2,9 @@
 
 use crate::base::conditions::{FaultKind, ResourceFault};
 use quorum_api::documents::Resource;
-use quorum_core::internal::compat::released_text;
 use quorum_core::node::Node;
-use quorum_core::node::internal::Reporting;
-use quorum_core::resource::State;
-use quorum_core::resource::internal::GroupReport;
+use quorum_core::resource::Remark;
+use quorum_core::resource::{GroupReport, State};
 use quorum_core::views::{self, Group};
 use quorum_resources::kinds::handed_on::detect_from_settings;
 use std::collections::BTreeMap;
@@ -126,7 +124,9 @@ impl<'a> Resources<'a> {
         Resource {
             kind: resource.kind.clone(),
             state: word.to_owned(),
-            why: why.or_else(|| message.map(released_text)).or_else(warning),
+            why: why
+                .or_else(|| message.map(Remark::document_text))
+                .or_else(warning),
             parameters: resource.parameters.clone(),
         }
     }

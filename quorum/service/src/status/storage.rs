@@ -1,11 +1,11 @@
 //! The conditions of the groups' storage.
 
 use crate::base::conditions::{Condition, DiskDetails, GroupDetails, NodeDetails};
-use quorum_core::placement::internal::Facts;
-use quorum_core::resource::internal::{DiskProblem, problems};
+use quorum_core::data_disks::{DiskProblem, problems};
+use quorum_core::placement::Facts;
 use quorum_core::views::Views;
 
-pub(super) fn conditions(views: &Views, seen: &Facts<'_>) -> impl Iterator<Item = Condition> {
+pub(super) fn conditions(views: &Views, seen: &Facts) -> impl Iterator<Item = Condition> {
     let gates = seen.nodes.iter().flat_map(|(node, facts)| {
         facts.closed_gates.iter().map(move |(group, why)| {
             let (node, why) = (node.clone(), why.clone());

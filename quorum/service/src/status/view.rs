@@ -8,14 +8,13 @@ use crate::base::conditions::reported::log_damage::blocks_takeover;
 use crate::base::conditions::{ClusterDetails, Condition, NodeDetails};
 use crate::base::journal::time_text;
 use crate::{disks, probes};
-use quorum_api::documents::{Disk, Fate, Hold, Plan, Status};
+use quorum_api::documents::{Disk, Fate, Health, HealthState, Hold, Plan, Status};
+use quorum_api::extensible::Fields;
 use quorum_core::Instant;
-use quorum_core::internal::Severity;
+use quorum_core::conditions::Severity;
 use quorum_core::membership::Role;
-use quorum_core::node::internal::{Reporting, hold_left};
-use quorum_core::node::{Node, Now};
-use quorum_core::placement::internal::Facts;
-use quorum_core::placement::{Votes, WhatIf};
+use quorum_core::node::{Node, Now, hold_left};
+use quorum_core::placement::{Facts, Votes, WhatIf};
 use quorum_core::times::ClusterTimes;
 use quorum_net::seat::Seat;
 use std::collections::{BTreeMap, BTreeSet};
@@ -122,7 +121,7 @@ pub(super) fn common_problems(
 
 fn common_conditions(
     node: &Node,
-    seen: &Facts<'_>,
+    seen: &Facts,
     status: &Status,
     nodes: &[NodeStatus],
     now: Now,
@@ -153,12 +152,12 @@ fn outline(node: &Node, seat: &Seat, now: Now, evidence: &Evidence) -> Status {
         Role::Orphan => ("orphan", None),
         Role::Seeking => ("seeking", None),
     };
-    Status {
+    Status::from(Fields::<Status> {
         cluster: seat.name.clone(),
         healthy: false,
         problems: Vec::new(),
         seen_by: node.name_of(seat.number()).unwrap_or_default().to_owned(),
-        position: node.copy().position().to_string(),
+        position: node.replica().position().to_string(),
         owner: owner.map(str::to_owned),
         role: role.to_owned(),
         disk: Disk {
@@ -176,7 +175,15 @@ fn outline(node: &Node, seat: &Seat, now: Now, evidence: &Evidence) -> Status {
             until: time_text(until),
             left_ms: hold_left(node, now).map_or(0, ms),
         }),
-    }
+        health: Health::new(HealthState::Down, Vec::new()),
+        fencing: BTreeMap::new(),
+        roll: None,
+        parents: BTreeMap::new(),
+        conditions: Vec::new(),
+        headline: None,
+        profile: None,
+        group_facts: BTreeMap::new(),
+    })
 }
 
 /// Explains the lack of an owner, if a lack of votes can be its cause.
@@ -257,15 +264,12 @@ fn machine_conditions(
 /// Returns the conditions that the parts derive from the database and the nodes' reports.
 fn part_conditions(
     node: &Node,
-    seen: &Facts<'_>,
+    seen: &Facts,
     now: Now,
     votes: &Votes,
     has_owner: bool,
 ) -> Vec<Condition> {
     let (views, mut found) = (node.views(), Vec::new());
-    for why in views.premature_launch_parameters() {
-        found.push(ClusterDetails::PrematureSetting { why }.into_condition());
-    }
     found.extend(crate::groups::guests::conditions(node, seen));
     if has_owner {
         found.extend(super::absence::conditions(node, seen, now));
@@ -275,7 +279,7 @@ fn part_conditions(
     found.extend(crate::watchdog::requests::conditions(views));
     found.extend(super::fencing::conditions(views));
     found.extend(probes::state_directory::conditions(seen));
-    if let Some(why) = node.copy().database().low_space_warning() {
+    if let Some(why) = node.replica().database().low_space_warning() {
         found.push(ClusterDetails::DatabaseFull { why }.into_condition());
     }
     found.extend(probes::certificate::conditions(seen));
@@ -303,7 +307,7 @@ pub(crate) fn predict_failover(
         let group = node.views().groups.get(group);
         ms(super::fencing::failover_time(times, node.views(), group) + delay)
     };
-    let forecast = seen.forecast(votes, node.copy().database(), now.clock, what);
+    let forecast = seen.forecast(votes, node.replica().database(), now.clock, what);
     let is_bound = |name: &str| {
         node.views()
             .groups
@@ -328,12 +332,15 @@ pub(crate) fn predict_failover(
         from: fate.from,
         to: fate.to,
     });
-    Plan {
+    Plan::from(Fields::<Plan> {
         what: text,
         groups: fates.collect(),
         absorbed: (is_of_node && crate::groups::guests::tracks_capacity(node))
             .then_some(is_absorbed),
-    }
+        fencing: BTreeMap::new(),
+        conditions: Vec::new(),
+        remarks: Vec::new(),
+    })
 }
 
 #[cfg(test)]

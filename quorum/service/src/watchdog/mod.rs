@@ -14,7 +14,7 @@ use crate::disks::hosting::Hosting;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::change::Verb;
-use quorum_core::internal::Probe;
+use quorum_core::conditions::Probe;
 use quorum_core::views::Node;
 use quorum_core::watchdog::{Report, Watchdog};
 use quorum_resources::watchdog::{Client, Configuration, Settings, Status, Test};

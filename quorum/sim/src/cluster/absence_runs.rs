@@ -4,10 +4,10 @@ use super::initial_log::{GROUPS, apply_verb, database, node_name};
 use super::plan::{heal_and_check, pick};
 use super::random_runs::play;
 use super::{Report, World};
-use crate::rng::Rng;
 use quorum_core::change::{Setting, Verb};
 use quorum_core::database::Database;
 use quorum_core::level::Level;
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 /// The time after which a node that is off is excused, with a margin for slow clocks.

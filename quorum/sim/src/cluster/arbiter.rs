@@ -1,13 +1,12 @@
 //! One arbiter: the shipped [`Control`] and machine, in a loop like that of the real driver.
 
 use super::log_paths::LogPaths;
-use crate::term::LatestTerm;
 use quorum_core::Instant;
-use quorum_core::arbitration::internal::rehearsal::ChangeEvidence;
-use quorum_core::arbitration::internal::{
-    Control, Lineage, Message, Order, Setup, TermState, lineage,
+use quorum_core::arbitration::rehearsal::ChangeEvidence;
+use quorum_core::arbitration::{
+    Arbitration, Control, KeyMarks, Lineage, Message, Order, Setup, TermState,
 };
-use quorum_core::arbitration::{Arbitration, KeyMarks};
+use quorum_disk_sim::term::LatestTerm;
 use std::time::Duration;
 
 pub(super) struct Arbiter {
@@ -58,7 +57,7 @@ impl Arbiter {
     }
 
     pub(super) const fn lineage(&self) -> Option<&Lineage> {
-        lineage(&self.machine)
+        self.machine.lineage()
     }
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {

@@ -6,11 +6,11 @@ use super::initial_log::{GROUPS, database};
 use super::plan::{heal_and_check, pick, recovery_timeout, repair_all};
 use super::random_runs::play;
 use super::{Report, World};
-use crate::phases::run_recovery_phase;
-use crate::rng::Rng;
 use quorum_core::Instant;
 use quorum_core::change::Verb;
 use quorum_core::level::Level;
+use quorum_disk_sim::phases::run_recovery_phase;
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 const FAULT_PHASE: Duration = Duration::from_secs(60);

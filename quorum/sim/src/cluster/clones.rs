@@ -6,11 +6,10 @@
 use super::World;
 use super::initial_log::{CLUSTER, fingerprint};
 use super::plan::pick;
-use crate::rng::Rng;
 use quorum_core::database::Database;
 use quorum_core::ids::{Incarnation, NodeNumber, Position};
-use quorum_core::node::internal::FreshBoot;
-use quorum_core::node::{DiskOrder, Node, Origin, Output};
+use quorum_core::node::{DiskOrder, FreshBoot, Node, Origin, Output};
+use quorum_disk_sim::rng::Rng;
 
 impl World {
     /// Clones a running node, with or without its firmware UUID.
@@ -42,7 +41,7 @@ impl World {
 
     fn clone_contends(&self, number: u8, boot: FreshBoot) -> bool {
         let (host, times) = (&self.hosts[&number], self.times_of(number));
-        let copy = host.node.as_ref().map(|node| node.copy().clone());
+        let copy = host.node.as_ref().map(|node| node.replica().clone());
         let Some(copy) = copy.filter(|copy| copy.position() != Position::START) else {
             return false;
         };
@@ -50,10 +49,10 @@ impl World {
             cluster: CLUSTER,
             me: NodeNumber(number),
             fingerprint: fingerprint(number),
-            life: Incarnation(u64::MAX),
+            incarnation: Incarnation(u64::MAX),
             times,
             by_signals: host.by_signals,
-            copy,
+            replica: copy,
             known: host.known.clone(),
             belongs: host.belongs,
         };

@@ -6,15 +6,14 @@
 use super::initial_log::{GROUPS, node_name};
 use super::plan::pick;
 use super::{Report, World};
-use crate::clock::Clock;
-use crate::rng::Rng;
 use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::Verb;
 use quorum_core::ids::NodeNumber;
-use quorum_core::internal::ClientRequests;
-use quorum_core::node::internal::{Consent, Delivery, has_applied_eviction};
+use quorum_core::node::{ClientRequests, Consent, Delivery, has_applied_eviction};
 use quorum_core::times::{ClusterTimes, Profile};
+use quorum_disk_sim::clock::Clock;
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 const NODES: u8 = 4;

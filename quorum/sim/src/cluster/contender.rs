@@ -9,15 +9,13 @@ use super::log_paths::LogPaths;
 use super::san_runs::SanMistake;
 use super::transitions::NodeRole;
 use quorum_core::Instant;
-use quorum_core::arbitration::internal::{
-    InternalGuards, Lineage, Message, Order, PathTraits, Request, Setup,
+use quorum_core::arbitration::{
+    ClusterTag, Config, Event, KeyMarks, Lineage, Message, NodeNumber, Order, PathTraits, Refused,
+    Request, Setup, Stopped,
 };
-use quorum_core::arbitration::{ClusterTag, Config, Event, KeyMarks, NodeNumber, Refused, Stopped};
 use quorum_core::disks::manager::{
-    ArbiterOrder, Contention, Hold, Slot, SlotEvent, SlotTransition,
+    ArbiterOrder, Contention, Hold, Slot, SlotEvent, SlotTransition, Step,
 };
-use quorum_core::internal::outputs::ContentionStep;
-use quorum_core::node::internal::may_mount_quorum_disk;
 use scsi::reservation::Key;
 use std::time::Duration;
 
@@ -57,40 +55,40 @@ impl World {
             self.host(number).slots.all.remove(&slot);
         }
         for step in steps {
-            let request = match step.into() {
-                ContentionStep::Start {
+            let request = match step {
+                Step::Start {
                     in_line,
                     asks_first,
                 } => {
                     self.begin_term(number, slot, in_line, asks_first);
                     continue;
                 }
-                ContentionStep::Report(turn) => {
+                Step::Report(turn) => {
                     self.report_turn(number, slot, turn);
                     continue;
                 }
-                ContentionStep::MayTake => Request::AllowContending,
-                ContentionStep::Permit => Request::Permit,
-                ContentionStep::AllowOpening => Request::AllowOpening,
-                ContentionStep::Release => Request::Release {
+                Step::MayTake => Request::AllowContending,
+                Step::Permit => Request::Permit,
+                Step::AllowOpening => Request::AllowOpening,
+                Step::Release => Request::Release {
                     unresolved_write: self.unresolved_write(number, slot),
                 },
-                ContentionStep::Park => Request::Park,
-                ContentionStep::LookForMark => Request::HandedOver,
+                Step::Park => Request::Park,
+                Step::LookForMark => Request::HandedOver,
             };
             self.run_arbiter(number, slot, Some(Message::Request(request)));
         }
     }
 
     fn report_turn(&mut self, number: u8, slot: Slot, turn: SlotTransition) {
-        let news = match turn {
+        let update = match turn {
             SlotTransition::Held => self.current_hold(number, slot).map(SlotEvent::Held),
             SlotTransition::Owner => self.current_hold(number, slot).map(SlotEvent::Owner),
             SlotTransition::Ended(ended) => Some(SlotEvent::Ended(ended)),
             SlotTransition::CannotContend(why) => Some(SlotEvent::CannotContend(why)),
         };
-        if let Some(news) = news {
-            self.schedule_disk_update(number, slot, Duration::ZERO, news);
+        if let Some(update) = update {
+            self.schedule_disk_update(number, slot, Duration::ZERO, update);
         }
     }
 
@@ -141,7 +139,10 @@ impl World {
             return Err("the nexus is locked");
         }
         let starts_at = host.clock.to_local_time(notes.locked_until.max(self.now));
-        let may_mount = host.node.as_ref().is_some_and(may_mount_quorum_disk)
+        let may_mount = host
+            .node
+            .as_ref()
+            .is_some_and(quorum_core::node::Node::may_mount_quorum_disk)
             && self.san.mistake != Some(SanMistake::IgnoresPendingMounts);
         let has_old_writes = (may_mount || host.mount.is_some_and(|mount| mount.disk == disk))
             && self.san.mistake != Some(SanMistake::IgnoresOldWrites);
@@ -190,9 +191,7 @@ impl World {
             keeps_disk_closed: self.san.mistake != Some(SanMistake::AlwaysReleases),
             announces_withdrawal: false,
             former_keys: Vec::new(),
-            shortens_hand_over: true,
             rehearses_changes: true,
-            guards: InternalGuards::ALL_ON,
         }
     }
 

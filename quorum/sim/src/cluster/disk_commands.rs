@@ -4,11 +4,10 @@ use super::World;
 use super::arbiter::Arbiter;
 use super::checkers::{leases, old_writes};
 use super::step::Step;
-use crate::arbitration::disk::Nexus;
-use crate::san::{Fate, PATHS_MAX, Visitor};
 use quorum_core::Instant;
-use quorum_core::arbitration::internal::{LogQuery, Message, Order};
-use quorum_core::arbitration::{Input, PathId};
+use quorum_core::arbitration::{Input, LogQuery, Message, Order, PathId};
+use quorum_disk_sim::arbitration::disk::Nexus;
+use quorum_disk_sim::san::{Fate, PATHS_MAX, Visitor};
 use scsi::reservation::{Answer, Exchange, Uncertainty, Verb};
 use std::time::Duration;
 

@@ -5,11 +5,11 @@ use super::World;
 use super::disk_commands::nexus;
 use super::log::RegionHandle;
 use super::transitions::NodeRole;
-use crate::arbitration::disk::{Admission, Disk, Nexus};
 use quorum_core::Instant;
 use quorum_core::database::Database;
 use quorum_core::ids::Position;
 use quorum_core::views::DiskPlace;
+use quorum_disk_sim::arbitration::disk::{Admission, Disk, Nexus};
 use std::collections::BTreeSet;
 
 /// A disk, with a log on it.

@@ -31,12 +31,12 @@ use super::checkers::Excuse;
 use super::initial_log::{GROUPS, admission, node_name};
 use super::step::Step;
 use super::transitions::NodeRole;
-use crate::rng::Rng;
 use quorum_core::change::Verb;
 use quorum_core::database::{Key, Value};
 use quorum_core::ids::Position;
 use quorum_core::update::DatabaseReplica;
 use quorum_core::views::DiskPlace;
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 impl World {
@@ -96,10 +96,10 @@ impl World {
             }
             23 => {
                 let which = usize::try_from(rng.below(4)).unwrap_or(0);
-                let news = self.host(one).monitors.fail(which);
-                if news.is_some() {
+                let update = self.host(one).monitors.fail(which);
+                if update.is_some() {
                     self.inject_fault("fault: resource fails", |world| {
-                        world.send_monitor_updates(one, news);
+                        world.send_monitor_updates(one, update);
                     });
                 }
             }

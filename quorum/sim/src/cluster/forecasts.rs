@@ -5,14 +5,14 @@ use super::World;
 use super::initial_log::{GROUPS, node_name};
 use super::plan::pick;
 use super::sets::disk_place;
-use crate::clock::Clock;
-use crate::rng::Rng;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::{Change, Verb};
 use quorum_core::ids::Position;
 use quorum_core::placement::{State, Votes, WhatIf};
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::views::DiskSet;
+use quorum_disk_sim::clock::Clock;
+use quorum_disk_sim::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Range;
@@ -87,8 +87,8 @@ fn forecast_on(world: &World, asked: u8, what: &WhatIf) -> GroupPlacement {
             votes.record_host(&wwid, &node_name(machine), addresses.into(), responds);
         }
     }
-    let seen = node.seen(world.local_time(asked));
-    let forecast = votes.forecast(node.copy().database(), &seen, world.wall_clock(), what);
+    let seen = node.facts(world.local_time(asked));
+    let forecast = seen.forecast(&votes, node.replica().database(), world.wall_clock(), what);
     let mut expected = actual_placement(world);
     for fate in forecast.fates {
         match fate.to {
@@ -198,7 +198,10 @@ fn check_pause_forecast(world: &mut World, number: u8, seed: u64) {
         keep: false,
     };
     let node = world.hosts[&owner].node.as_ref().expect("the owner runs");
-    let (database, seen) = (node.copy().database(), node.seen(world.local_time(owner)));
+    let (database, seen) = (
+        node.replica().database(),
+        node.facts(world.local_time(owner)),
+    );
     let next = Position {
         place: database.position().place + 1,
         ..database.position()

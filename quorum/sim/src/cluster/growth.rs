@@ -40,7 +40,6 @@ impl Growth {
 
 /// The costs in [`Growth`], plus the traffic per node and the cost of larger failures.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Scaling {
     /// The cost of a change, a join and the loss of a member.
     pub growth: Growth,

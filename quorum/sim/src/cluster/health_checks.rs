@@ -67,8 +67,8 @@ impl World {
     fn schedule_attempt(&mut self, number: u8, unit: Unit, watched: Watched) {
         if let Some(due) = watched.tally.next_attempt() {
             let after = due.saturating_since(self.local_time(number));
-            let life = self.hosts[&number].incarnation;
-            let step = Step::Attempt(number, life, unit.clone(), watched.serial);
+            let incarnation = self.hosts[&number].incarnation;
+            let step = Step::Attempt(number, incarnation, unit.clone(), watched.serial);
             self.schedule(after, step);
         }
         self.health_checks.watches.insert((number, unit), watched);

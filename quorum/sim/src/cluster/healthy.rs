@@ -5,11 +5,11 @@ use super::checkers::Checkers;
 use super::growth::Cost;
 use super::initial_log::node_name;
 use super::partitions::WARM_UP;
-use crate::clock::Clock;
-use crate::phases::run_recovery_phase;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::Verb;
 use quorum_core::times::{ClusterTimes, Profile};
+use quorum_disk_sim::clock::Clock;
+use quorum_disk_sim::phases::run_recovery_phase;
 use std::time::Duration;
 
 /// Timeout for each measured operation.
@@ -21,7 +21,6 @@ const IDLE_SECONDS: u64 = 3;
 
 /// The reason why a measurement failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum MeasureError {
     /// The named operation did not finish within a simulated minute.
     Timeout(&'static str),
@@ -42,7 +41,6 @@ impl std::error::Error for MeasureError {}
 
 /// The datagrams per second in an idle cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct IdlePackets {
     /// The datagrams that all nodes send.
     pub total: u64,

@@ -6,7 +6,6 @@ use super::mounts::Mount;
 use super::slots::{HostDisk, Slots};
 use super::step::Step;
 use super::transitions::NodeRole;
-use crate::clock::Clock;
 use quorum_core::Instant;
 use quorum_core::database::Standing as Place;
 use quorum_core::disks::manager::{self, DiskManager, LastSet, Slot, Start};
@@ -15,6 +14,7 @@ use quorum_core::level::Level;
 use quorum_core::membership::Datagram;
 use quorum_core::node::Node;
 use quorum_core::update::{DatabaseReplica, SetAsideReplica};
+use quorum_disk_sim::clock::Clock;
 use std::collections::VecDeque;
 
 /// Number of versions of the replica file that are kept. A restart may find any of them.
@@ -170,7 +170,7 @@ impl Host {
     pub(super) fn is_corrupt(&self) -> bool {
         let mut node = self.node.iter();
         self.is_visibly_corrupt
-            || self.has_bit_flip && node.any(|node| !node.copy().database().is_sound())
+            || self.has_bit_flip && node.any(|node| !node.replica().database().is_sound())
     }
 
     /// Returns whether the host has ever had a replica. If so, it counts as a node, even if the
@@ -189,12 +189,12 @@ impl Host {
             return;
         }
         let last = self.files.back().map(DatabaseReplica::position);
-        if last == Some(node.copy().position()) {
+        if last == Some(node.replica().position()) {
             return;
         }
         if self.files.len() == FILE_VERSIONS {
             self.files.pop_front();
         }
-        self.files.push_back(node.copy().clone());
+        self.files.push_back(node.replica().clone());
     }
 }

@@ -19,11 +19,11 @@ use super::large::SMALL_HOSTS_MAX;
 use super::log::RegionHandle;
 use super::sets::{disk_place, draw_index};
 use super::step::Step;
-use crate::rng::Rng;
 use quorum_core::database::Database;
 use quorum_core::disks::hosted::{Choice, Host, Layout};
-use quorum_core::node::internal::FreshBoot;
+use quorum_core::node::FreshBoot;
 use quorum_core::views::DiskPlace;
+use quorum_disk_sim::rng::Rng;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -180,7 +180,9 @@ impl World {
         let probed = hosted.responding.clone();
         let node = self.hosts[&owner].node.as_ref();
         let next = node.and_then(|node| {
-            self.next_layout(node.copy().database(), |machine| probed.contains(&machine))
+            self.next_layout(node.replica().database(), |machine| {
+                probed.contains(&machine)
+            })
         });
         let Some(verb) = next.and_then(|(choice, layout)| choice.verb_for(&layout)) else {
             return;

@@ -5,7 +5,7 @@ use quorum_core::change::{Change, NewResource, Setting, Verb};
 use quorum_core::database::{Database, Effect, Key, Transaction, TransactionPayload};
 use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
 use quorum_core::level::Level;
-use quorum_core::placement::Seen;
+use quorum_core::placement::Facts;
 
 pub(super) const CLUSTER: ClusterId = ClusterId([7; 16]);
 /// The groups of every simulated cluster.
@@ -41,12 +41,10 @@ pub(super) fn database(nodes: u8, groups: &[&str], level: Level) -> Database {
         addresses: vec!["10.0.0.1:3343".into()],
     };
     let mut effects = effects_of(&database, create);
-    if level > Level::ONE {
-        effects.extend(effects_of(
-            &database.with(&effects),
-            Verb::RaiseLevel { level },
-        ));
-    }
+    effects.extend(effects_of(
+        &database.with(&effects),
+        Verb::RaiseLevel { level },
+    ));
     apply_effects(&mut database, effects);
     for node in 2..=nodes {
         apply_verb(&mut database, admission(node));
@@ -66,6 +64,9 @@ pub(super) fn database(nodes: u8, groups: &[&str], level: Level) -> Database {
             resources: vec![resource],
         };
         apply_verb(&mut database, create);
+    }
+    if level < Level::OLDEST {
+        super::migration_runs::lower_level(&mut database, level);
     }
     database
 }
@@ -101,7 +102,7 @@ fn effects_of(database: &Database, verb: Verb) -> Vec<Effect> {
         place: database.position().place + 1,
     };
     Change::from(verb)
-        .validate_with_node_limit(database, &Seen::default(), next, u8::MAX.into())
+        .validate_with_node_limit(database, &Facts::default(), next, u8::MAX.into())
         .expect("a cluster can be made")
 }
 

@@ -5,11 +5,11 @@ use super::monitors::FAILING_COMMAND;
 use super::plan::{clear_failure_records, heal_and_check, pick};
 use super::random_runs::play;
 use super::{Report, World};
-use crate::phases::run_recovery_phase;
-use crate::rng::Rng;
 use quorum_core::change::{NewResource, Setting, Verb};
 use quorum_core::database::Database;
 use quorum_core::level::Level;
+use quorum_disk_sim::phases::run_recovery_phase;
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 const EVERYWHERE: &str = "proxy";
@@ -184,7 +184,7 @@ impl World {
                                 views
                                     .nodes
                                     .get(node)
-                                    .is_some_and(|node| node.life.is_some())
+                                    .is_some_and(|node| node.incarnation.is_some())
                             })
                     });
                 (running + lost < due || is_updating).then(|| {

@@ -11,7 +11,7 @@
 
 use super::World;
 use super::plan::pick;
-use crate::rng::Rng;
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 /// Maximum number of hosts in an ordinary random run.

@@ -2,7 +2,7 @@
 
 use super::World;
 use super::plan::pick;
-use crate::rng::Rng;
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 /// A fault between some hosts and all others, or between those hosts and the disks.

@@ -7,13 +7,13 @@
 use super::log_damage::SectorFault;
 use super::plan::pick;
 use super::write_faults::{Affected, WriteFault};
-use crate::rng::Rng;
 use qlog::{Claim, Cluster, Entry, Fencing, Format, Lsn, Owner, Proof, Replay, Storage};
 use quorum_core::arbitration::ParkedMark;
 use quorum_core::database::{Database, Transaction};
-use quorum_core::disks::internal::{damage_in, restore};
 use quorum_core::disks::manager::{LogClaim, LogJob, LogState, LogUpdate, Replayed, TermLog};
+use quorum_core::disks::{damage_in, restore};
 use quorum_core::update::Record;
+use quorum_disk_sim::rng::Rng;
 use scsi::reservation::Key;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -287,7 +287,8 @@ impl RegionHandle {
                 return Err(format!("the log is damaged ({what})"));
             };
             let mut readable = RecordingReplay::default();
-            qlog::internal::survey(self.clone(), &mut readable).map_err(|why| why.to_string())?;
+            qlog::maintenance::survey(self.clone(), &mut readable)
+                .map_err(|why| why.to_string())?;
             (opened, transactions) = (restored, readable.1);
         }
         let (recovered, replayed) = opened.map_err(|why| why.to_string())?;

@@ -8,9 +8,8 @@ use super::initial_log::{GROUPS, database};
 use super::plan::{heal_and_check, pick};
 use super::random_runs::play;
 use super::{Report, World};
-use crate::rng::Rng;
-use quorum_core::disks::internal::log_faults;
 use quorum_core::level::Level;
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 /// Interval at which the log threads get their turn to seal and verify.
@@ -54,7 +53,7 @@ impl World {
             log.is_some_and(|log| log.includes(self.truth.database.standing()))
         };
         let has_doubt = self.hosts.iter().any(|(number, host)| {
-            let faults = |node| log_faults(&host.custody, node, self.local_time(*number));
+            let faults = |node| host.custody.log_faults(node, self.local_time(*number));
             host.node
                 .as_ref()
                 .is_some_and(|node| !faults(node).is_empty())
@@ -141,7 +140,7 @@ pub fn run_with_damage_and_lagging_replicas(seed: u64) -> Report {
         world.write_some(20);
         world.run_verifying(IDLE_INTERVAL * 2, |_| false);
         let node = world.hosts[&owner].node.as_ref();
-        let replica = node.expect("the owner runs").copy().clone();
+        let replica = node.expect("the owner runs").replica().clone();
         world.kill(owner);
         let log = world.disks[0].log.clone();
         while log.read().is_some() {

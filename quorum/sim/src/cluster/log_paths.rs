@@ -5,11 +5,10 @@
 
 use super::World;
 use super::disk_commands::Client;
-use crate::san::PATHS_MAX;
 use quorum_core::Instant;
-use quorum_core::arbitration::PathId;
-use quorum_core::arbitration::internal::{Message, PathReport};
+use quorum_core::arbitration::{Message, PathId, PathReport};
 use quorum_core::disks::manager::Slot;
+use quorum_disk_sim::san::PATHS_MAX;
 use std::time::Duration;
 
 /// How long a lost write keeps new arbiters from starting, unless its path responds.

@@ -21,14 +21,14 @@ use super::host::QuorumDiskRecord;
 use super::initial_log::node_name;
 use super::plan::{heal, recovery_timeout};
 use super::sets::draw_index;
-use crate::phases::{run_fault_phase, run_recovery_phase};
-use crate::rng::Rng;
 use quorum_core::database::Database;
 use quorum_core::disks::manager::AGREEMENT_MAX;
 use quorum_core::ids::{NodeNumber, Position};
 use quorum_core::membership::Role;
 use quorum_core::node::Node;
 use quorum_core::update::DatabaseReplica;
+use quorum_disk_sim::phases::{run_fault_phase, run_recovery_phase};
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 /// Length of the fault phase after the recovery, in lease periods.
@@ -194,7 +194,7 @@ fn ask_to_give_up_disks(world: &mut World, rng: &mut Rng, nodes: &[u8]) -> bool 
 
 /// Returns the position and node of the newest replica among `nodes`.
 fn newest_replica(world: &World, nodes: &[u8]) -> Option<(Position, u8)> {
-    let copy = |number: &u8| Some(world.hosts[number].node.as_ref()?.copy().position());
+    let copy = |number: &u8| Some(world.hosts[number].node.as_ref()?.replica().position());
     let copies = nodes.iter().filter_map(|one| Some((copy(one)?, *one)));
     copies.max()
 }

@@ -15,11 +15,11 @@ use super::power::require_power_off;
 use super::roll::random_roll;
 use super::topology::add_topology;
 use super::{Report, World, instance_runs, ordered_runs, recovery_runs};
-use crate::phases::run_recovery_phase;
-use crate::rng::Rng;
 use quorum_core::change::Verb;
 use quorum_core::database::Database;
 use quorum_core::node::Guards;
+use quorum_disk_sim::phases::run_recovery_phase;
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 const FAULT_PHASE: Duration = Duration::from_secs(90);

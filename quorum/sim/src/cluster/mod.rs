@@ -100,6 +100,7 @@ mod log;
 mod log_damage;
 mod log_paths;
 mod lost_majority;
+mod migration_runs;
 mod mixed_runs;
 mod monitors;
 mod mounts;
@@ -142,65 +143,48 @@ mod world;
 mod write_faults;
 mod writer;
 
-/// Items for this project's tests. They may change in any release.
-pub mod internal {
-    pub use super::address_runs::run_with_address_changes;
-    pub use super::clock_runs::run_with_clock_steps;
-    pub use super::consent_runs::run_with_dangerous_command;
-    pub use super::data_disks::{Mistake, run_with_data_disks, run_with_faulty_steps};
-    pub use super::forecasts::{
-        check_disk_forecasts, check_network_forecasts, check_node_forecasts,
-        check_states_while_the_disk_falters,
-    };
-    pub use super::log_damage::{run_with_a_damaged_sector, run_with_damage_and_lagging_replicas};
-    pub use super::mixed_runs::run_mixed;
-    pub use super::no_aptpl_runs::run_without_aptpl;
-    pub use super::outage_runs::run_with_history;
-    pub use super::partitions::failover::measure_failover;
-    pub use super::partitions::simulate as run_partition;
-    pub use super::plan::{run_ignoring_old_writes, seeds_with_san};
-    pub use super::profile_runs::run_with_profile_changes;
-    pub use super::recovery_runs::run_with_recovery;
-    pub use super::rollback_runs::run_with_rollback;
-    #[cfg(feature = "script")]
-    pub use super::script::profiles::script_with_profile_guards;
-    pub use super::standby_runs::{EXCUSED_TAKEOVERS, run_with_standby_fault};
-    pub use super::write_faults::run_with_write_faults;
-}
-
-#[doc(hidden)]
 pub use absence_runs::run_with_absent_nodes;
+pub use address_runs::run_with_address_changes;
 pub use checkers::excuses;
+pub use clock_runs::run_with_clock_steps;
+pub use consent_runs::run_with_dangerous_command;
+pub use data_disks::{Mistake, run_with_data_disks, run_with_faulty_steps};
 #[cfg(feature = "script")]
 pub use databases::DatabaseScript;
-#[doc(hidden)]
-pub use databases::run_roll_with_database;
-pub use databases::{DatabaseTally, run_with_database};
+pub use databases::{DatabaseTally, run_roll_with_database, run_with_database};
+pub use forecasts::{
+    check_disk_forecasts, check_network_forecasts, check_node_forecasts,
+    check_states_while_the_disk_falters,
+};
 pub use growth::{Cost, Growth, Scaling};
 #[cfg(feature = "script")]
 pub use guests::GuestScript;
 pub use guests::{guest_scenario_count, run_with_guests};
-#[doc(hidden)]
-pub use healthy::HealthyCluster;
-pub use healthy::{IdlePackets, MeasureError};
-#[doc(hidden)]
+pub use healthy::{HealthyCluster, IdlePackets, MeasureError};
 pub use instance_runs::run_with_instances;
 pub use large::large_cluster_size;
+pub use log_damage::{run_with_a_damaged_sector, run_with_damage_and_lagging_replicas};
+pub use migration_runs::run_with_migration;
+pub use mixed_runs::run_mixed;
+pub use no_aptpl_runs::run_without_aptpl;
 pub use one_fault::{disk_move_run_count, disk_set_run_count, one_fault, single_fault_run_count};
-#[doc(hidden)]
 pub use ordered_runs::run_with_order_and_priority;
+pub use outage_runs::run_with_history;
+pub use partitions::simulate as run_partition;
 pub use plan::{
-    Report, run, run_large, run_on_an_honest_disk, seeds_with_hosted_disks, seeds_with_sets,
+    Report, run, run_ignoring_old_writes, run_large, run_on_an_honest_disk,
+    seeds_with_hosted_disks, seeds_with_san, seeds_with_sets,
 };
-#[doc(hidden)]
 pub use power::run_with_power_devices;
-#[doc(hidden)]
+pub use profile_runs::run_with_profile_changes;
+pub use recovery_runs::run_with_recovery;
 pub use roll::run_with_roll;
-#[doc(hidden)]
+pub use rollback_runs::run_with_rollback;
+#[cfg(feature = "script")]
+pub use script::profiles::script_with_profile_guards;
+pub use standby_runs::{EXCUSED_TAKEOVERS, run_with_standby_fault};
 pub use topology::run_with_topology;
 pub use transitions::transitions;
-#[doc(hidden)]
 pub use unfenced_runs::UnfencedRun;
 pub use world::World;
-
-crate::compat::aliases!(cluster);
+pub use write_faults::run_with_write_faults;

@@ -4,7 +4,7 @@
 use quorum_core::Instant;
 use quorum_core::ids::Position;
 use quorum_core::migration::GUEST;
-use quorum_core::resource::{Found, News, Order, Spec, State, Unit};
+use quorum_core::resource::{Found, Order, ResourceUpdate, Spec, State, Unit};
 use quorum_core::views::Resource;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -76,7 +76,7 @@ impl Monitors {
     }
 
     /// Executes an order at local time `now`, and returns the resulting update.
-    pub(super) fn execute(&mut self, now: Instant, order: Order) -> Option<News> {
+    pub(super) fn execute(&mut self, now: Instant, order: Order) -> Option<ResourceUpdate> {
         let in_time = now < self.until;
         Some(match order {
             Order::Prolong(until) => {
@@ -85,18 +85,21 @@ impl Monitors {
             }
             Order::Start(unit, spec) => {
                 if spec.parameters.values().any(|one| one == FAILING_COMMAND) {
-                    return Some(News::Failed(unit, "no such program".into()));
+                    return Some(ResourceUpdate::Failed(unit, "no such program".into()));
                 }
                 if let Some(why) = self.broken.get(&unit.group) {
-                    return Some(News::Failed(unit, why.clone()));
+                    return Some(ResourceUpdate::Failed(unit, why.clone()));
                 }
                 if !in_time {
-                    return Some(News::Failed(unit, "its deadline has passed".into()));
+                    return Some(ResourceUpdate::Failed(
+                        unit,
+                        "its deadline has passed".into(),
+                    ));
                 }
                 let name = (unit.group.clone(), unit.assignment);
                 let group = self.groups.entry(name).or_default();
                 group.units.insert(unit.resource.clone(), *spec);
-                News::Online(unit)
+                ResourceUpdate::Online(unit)
             }
             Order::Stop(unit, _) if self.blocked.contains(&unit.group) => return None,
             Order::Stop(unit, _) => {
@@ -106,9 +109,12 @@ impl Monitors {
                 }
                 if self.hanging.contains(&unit.group) {
                     self.leftovers.insert(name);
-                    return Some(News::Silent(unit, "a process hangs in the kernel".into()));
+                    return Some(ResourceUpdate::Silent(
+                        unit,
+                        "a process hangs in the kernel".into(),
+                    ));
                 }
-                News::Offline(unit)
+                ResourceUpdate::Offline(unit)
             }
             Order::Thaw(group, assignment) => {
                 let name = (group, assignment);
@@ -116,30 +122,30 @@ impl Monitors {
                     if let Some(group) = self.groups.get_mut(&name) {
                         group.frozen = false;
                     }
-                    News::Thawed(name.0, name.1)
+                    ResourceUpdate::Thawed(name.0, name.1)
                 } else {
-                    News::Frozen(name.0, name.1)
+                    ResourceUpdate::Frozen(name.0, name.1)
                 }
             }
             Order::End(group, assignment) => {
                 let name = (group, assignment);
                 self.groups.remove(&name);
                 if self.leftovers.contains(&name) {
-                    return Some(News::Ending(name.0, name.1));
+                    return Some(ResourceUpdate::Ending(name.0, name.1));
                 }
-                News::Ended(name.0, name.1)
+                ResourceUpdate::Ended(name.0, name.1)
             }
         })
     }
 
     /// Clears a group's injected faults and leftovers on this host.
     #[cfg(feature = "script")]
-    pub(super) fn repair(&mut self, group: &str) -> Vec<News> {
+    pub(super) fn repair(&mut self, group: &str) -> Vec<ResourceUpdate> {
         self.broken.remove(group);
         self.hanging.remove(group);
         self.blocked.remove(group);
         let gone = self.leftovers.extract_if(.., |(name, _)| name == group);
-        gone.map(|(group, assignment)| News::Ended(group, assignment))
+        gone.map(|(group, assignment)| ResourceUpdate::Ended(group, assignment))
             .collect()
     }
 
@@ -150,20 +156,20 @@ impl Monitors {
     }
 
     /// Freezes all groups because the lease has expired.
-    pub(super) fn freeze(&mut self, now: Instant) -> Vec<News> {
-        let mut news = Vec::new();
+    pub(super) fn freeze(&mut self, now: Instant) -> Vec<ResourceUpdate> {
+        let mut update = Vec::new();
         for ((name, assignment), group) in &mut self.groups {
             if group.runs() {
                 group.frozen = true;
                 group.flushed_at = now + FLUSH_DURATION;
-                news.push(News::Frozen(name.clone(), *assignment));
+                update.push(ResourceUpdate::Frozen(name.clone(), *assignment));
             }
         }
-        news
+        update
     }
 
     /// Fails a resource of the running group with index `which`.
-    pub(super) fn fail(&mut self, which: usize) -> Option<News> {
+    pub(super) fn fail(&mut self, which: usize) -> Option<ResourceUpdate> {
         let running = self.groups.iter_mut().filter(|(_, group)| group.runs());
         let ((name, assignment), group) = running.into_iter().nth(which)?;
         let (resource, _) = group.units.pop_first()?;
@@ -172,7 +178,7 @@ impl Monitors {
             assignment: *assignment,
             resource,
         };
-        Some(News::Failed(unit, "it has ended".into()))
+        Some(ResourceUpdate::Failed(unit, "it has ended".into()))
     }
 
     /// Returns the resources to report to a service that has just started.

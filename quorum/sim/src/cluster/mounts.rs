@@ -14,7 +14,7 @@ use super::step::Step;
 use super::transitions::NodeRole;
 use quorum_core::Instant;
 use quorum_core::kinds::FILESYSTEM;
-use quorum_core::resource::{News, Order};
+use quorum_core::resource::{Order, ResourceUpdate};
 use std::time::Duration;
 
 /// The interval at which the service looks for old writes.
@@ -35,13 +35,15 @@ pub(super) struct Mount {
 
 impl World {
     /// Returns the failure of a start that would mount a quorum disk which the host does not hold.
-    pub(super) fn refuse_mount(&self, number: u8, order: &Order) -> Option<News> {
+    pub(super) fn refuse_mount(&self, number: u8, order: &Order) -> Option<ResourceUpdate> {
         let Order::Start(unit, spec) = order else {
             return None;
         };
         let mounts = spec.kind == FILESYSTEM.name && is_on_quorum_disk(spec);
         let refuses = mounts && !self.holds_disk(number, self.disk_to_mount(number));
-        refuses.then(|| News::Failed(unit.clone(), "this node no longer owns the disk".into()))
+        refuses.then(|| {
+            ResourceUpdate::Failed(unit.clone(), "this node no longer owns the disk".into())
+        })
     }
 
     fn disk_to_mount(&self, number: u8) -> usize {

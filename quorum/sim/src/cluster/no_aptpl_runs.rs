@@ -5,9 +5,9 @@ use super::initial_log::{GROUPS, database};
 use super::plan::{heal_and_check, pick};
 use super::random_runs::play;
 use super::{Report, World};
-use crate::arbitration::disk::{Disk, MissingFeatures};
-use crate::rng::Rng;
 use quorum_core::level::Level;
+use quorum_disk_sim::arbitration::disk::{Disk, MissingFeatures};
+use quorum_disk_sim::rng::Rng;
 use scsi::logical_unit::Behaviour;
 
 /// Length of the fault phase, in leases.

@@ -16,13 +16,13 @@ use super::World;
 use super::checkers::Checkers;
 use super::plan::{Report, repair_all, run_until_recovered};
 use super::world::Fault;
-use crate::clock::Clock;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::Verb;
 use quorum_core::database::Value;
 use quorum_core::node::Guards;
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::views::DiskPlace;
+use quorum_disk_sim::clock::Clock;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -76,8 +76,8 @@ const FAULTS: &[(&str, Fault)] = &[
     ("fault: memory goes wrong", |world| world.corrupt_memory(2)),
     ("fault: resource fails", |world| {
         for number in [1, 2] {
-            let news = world.host(number).monitors.fail(0);
-            world.send_monitor_updates(number, news);
+            let update = world.host(number).monitors.fail(0);
+            world.send_monitor_updates(number, update);
         }
     }),
 ];
@@ -193,13 +193,13 @@ fn run_scenario(
     scenario: Scenario,
     fault: Option<(u64, Fault)>,
     guards: Guards,
-    tells: bool,
+    with_timeline: bool,
 ) -> World {
     let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
     let clocks = [Clock::default(); 2];
     let mut world = World::new(Mode::Persistent, times, &clocks, 2, &["web"], 1);
     (world.fault, world.guards) = (fault, guards);
-    world.timeline = tells.then(Vec::new);
+    world.timeline = with_timeline.then(Vec::new);
     world.start_again(1);
     world.start_again(2);
     world.run(Duration::from_secs(4));
@@ -248,11 +248,11 @@ pub fn disk_move_run_count() -> u64 {
 }
 
 /// Performs the run with the given `number`. Runs numbered [`single_fault_run_count`] or higher
-/// have a migrating guest. `tells` enables the timeline.
+/// have a migrating guest. `with_timeline` enables the timeline.
 #[must_use]
-pub fn one_fault(number: u64, guards: Guards, tells: bool) -> Report {
+pub fn one_fault(number: u64, guards: Guards, with_timeline: bool) -> Report {
     if let Some(number) = number.checked_sub(single_fault_run_count()) {
-        return super::guests::run_one_fault_scenario(number, guards, tells);
+        return super::guests::run_one_fault_scenario(number, guards, with_timeline);
     }
     let ordinary = Scenario::Ordinary.run_count();
     let (scenario, number) = match number.checked_sub(ordinary) {
@@ -267,7 +267,7 @@ pub fn one_fault(number: u64, guards: Guards, tells: bool) -> Report {
         .nth(which)
         .expect("it is below their number");
     let moment = number / count + 1;
-    let mut world = run_scenario(scenario, Some((moment, fault)), guards, tells);
+    let mut world = run_scenario(scenario, Some((moment, fault)), guards, with_timeline);
     world.count(name);
     world.run(world.times.lease * 2);
     repair_all(&mut world);

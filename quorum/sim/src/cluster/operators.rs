@@ -7,9 +7,7 @@ use super::step::Step;
 use quorum_core::change::{Change, Verb};
 use quorum_core::database::Value;
 use quorum_core::ids::RequestId;
-use quorum_core::internal::ClientRequests;
-use quorum_core::node::internal::Consent;
-use quorum_core::node::{Answer, Request};
+use quorum_core::node::{Answer, ClientRequests, Consent, Request};
 use quorum_core::update::DatabaseReplica;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -98,7 +96,7 @@ impl World {
     /// Returns the request for the next ticket.
     fn new_request(&self, number: u8, verb: Verb) -> Option<Request> {
         let node = self.hosts[&number].node.as_ref()?;
-        let known = node.copy().position();
+        let known = node.replica().position();
         let mut random = [0; 16];
         random[..8].copy_from_slice(&(self.operators.tickets + 1).to_be_bytes());
         Some(Request {

@@ -4,8 +4,7 @@
 use super::World;
 use super::plan::pick;
 use super::step::Step as Event;
-use quorum_core::resource::internal::{Step, StepAnswer, StepId, StepOutput, Stepping};
-use quorum_core::resource::{Order, StorageAccess};
+use quorum_core::resource::{Order, Step, StepAnswer, StepId, StepOutput, Stepping, StorageAccess};
 use std::time::Duration;
 
 #[derive(Default)]
@@ -67,8 +66,8 @@ impl World {
                 answer = StepAnswer::Failed("an injected fault".into());
             }
         }
-        let life = self.hosts[&host].incarnation;
-        self.schedule(delay, Event::Performed(host, life, id, answer));
+        let incarnation = self.hosts[&host].incarnation;
+        self.schedule(delay, Event::Performed(host, incarnation, id, answer));
     }
 
     pub(super) fn answer_order_step(&mut self, host: u8, mut id: StepId, answer: StepAnswer) {

@@ -5,10 +5,10 @@ use super::initial_log::{GROUPS, apply_verb, database, node_name};
 use super::plan::{heal_and_check, pick, recovery_timeout, repair_all};
 use super::random_runs::play;
 use super::{Report, World};
-use crate::rng::Rng;
 use quorum_core::change::{Setting, Verb};
 use quorum_core::database::{Database, Value};
 use quorum_core::level::Level;
+use quorum_disk_sim::rng::Rng;
 
 /// Length of the fault phase, in leases.
 const FAULT_PHASE_LEASES: u32 = 40;

@@ -5,8 +5,6 @@ use super::initial_log::{GROUPS, apply_verb, database, node_name};
 use super::plan::{clear_failure_records, pick, repair_all};
 use super::recorders::Recorder;
 use super::{Report, World};
-use crate::clock::Clock;
-use crate::rng::Rng;
 use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::{NewResource, Setting, Verb};
@@ -15,6 +13,8 @@ use quorum_core::history::{Ledger, Precision};
 use quorum_core::level::Level;
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::views::instance_name;
+use quorum_disk_sim::clock::Clock;
+use quorum_disk_sim::rng::Rng;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -119,9 +119,9 @@ impl Run {
             9 => world.inject_fault("fault: silent disk", |world| world.silent.extend(hosts)),
             10 => {
                 let which = usize::try_from(rng.below(3)).unwrap_or(0);
-                let news = world.host(one).monitors.fail(which);
+                let update = world.host(one).monitors.fail(which);
                 world.inject_fault("fault: resource fails", |world| {
-                    world.send_monitor_updates(one, news);
+                    world.send_monitor_updates(one, update);
                 });
             }
             11 => {

@@ -3,8 +3,8 @@
 use super::World;
 use super::initial_log::node_name;
 use super::world::incarnation_of;
-use crate::phases::run_recovery_phase;
 use quorum_core::node::Node;
+use quorum_disk_sim::phases::run_recovery_phase;
 
 /// Time that the views get to converge, in leases.
 const CONVERGENCE_LEASES: u32 = 4;
@@ -18,11 +18,14 @@ impl World {
         let lagging: Vec<_> = node.lagging(self.local_time(number)).collect();
         let problems = node.others().filter_map(|peer| {
             let other = peer.node.0;
-            let life = incarnation_of(other, self.hosts.get(&other)?.incarnation);
+            let incarnation = incarnation_of(other, self.hosts.get(&other)?.incarnation);
             let checks = [
                 (!peer.heard, UNREACHABLE),
                 (!peer.member, NO_MEMBER),
-                (peer.life != Some(life), "has another incarnation"),
+                (
+                    peer.incarnation != Some(incarnation),
+                    "has another incarnation",
+                ),
                 (!peer.has_link, "has no link"),
                 (lagging.contains(&peer.node), "lags"),
             ];

@@ -1,6 +1,5 @@
 //! Generates a run from a seed: a cluster, a fault phase and a recovery phase.
 
-use super::World;
 use super::checkers::{Checkers, Excuse};
 use super::initial_log::{GROUPS, add_group_on_quorum_disk, database, node_name};
 use super::large::{LARGE_HOSTS_MAX, SMALL_HOSTS_MAX};
@@ -9,11 +8,8 @@ use super::rollback_runs::run_with_rollback;
 use super::san_runs::{SanMistake, SanPlan};
 use super::transitions::NodeRole;
 use super::world::FaultRates;
-use super::{lost_majority, partitions};
-use crate::clock::Clock;
+use super::{World, lost_majority, partitions};
 use crate::network::NetworkChances;
-use crate::phases::{Suffering, run_fault_phase, run_recovery_phase};
-use crate::rng::Rng;
 use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::Verb;
@@ -21,6 +17,9 @@ use quorum_core::database::{Database, Value};
 use quorum_core::level::Level;
 use quorum_core::node::{Guards, Node};
 use quorum_core::times::{ClusterTimes, Profile};
+use quorum_disk_sim::clock::Clock;
+use quorum_disk_sim::phases::{Suffering, run_fault_phase, run_recovery_phase};
+use quorum_disk_sim::rng::Rng;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -37,8 +36,8 @@ const DISK_SET_REMAINDER: u64 = 2;
 const HOSTED_DISK_SEEDS: (u64, u64) = (16, 9);
 /// A small cluster on shared disks has a SAN's faults if its seed leaves one of these remainders.
 const SAN_SEEDS: (u64, [u64; 3]) = (7, [2, 4, 6]);
-/// One simulation in this many stays at protocol level 1.
-const LEVEL_ONE_PERIOD: u64 = 5;
+/// One simulation in this many stays at the oldest protocol level.
+const OLDEST_LEVEL_PERIOD: u64 = 5;
 /// One seed in this many also simulates a lasting partition, in a separate cluster. With large
 /// clusters, every seed does.
 const PARTITION_PERIOD: u64 = 3;
@@ -103,12 +102,12 @@ impl Suffering for World {
     }
 }
 
-/// Simulates the cluster generated from `seed`. `tells` enables the timeline.
+/// Simulates the cluster generated from `seed`. `with_timeline` enables the timeline.
 #[must_use]
-pub fn run(seed: u64, guards: Guards, tells: bool) -> Report {
+pub fn run(seed: u64, guards: Guards, with_timeline: bool) -> Report {
     let mut rng = Rng(seed);
     let (world, san) = build_world(seed, &mut rng, None, guards);
-    simulate(seed, rng, world, san, tells)
+    simulate(seed, rng, world, san, with_timeline)
 }
 
 /// Like `run`, but the nodes contend although their hosts have old writes.
@@ -122,11 +121,11 @@ pub fn run_ignoring_old_writes(seed: u64) -> Report {
 
 /// Like `run`, but the disk never loses an acknowledged write.
 #[must_use]
-pub fn run_on_an_honest_disk(seed: u64, guards: Guards, tells: bool) -> Report {
+pub fn run_on_an_honest_disk(seed: u64, guards: Guards, with_timeline: bool) -> Report {
     let mut rng = Rng(seed);
     let (mut world, san) = build_world(seed, &mut rng, None, guards);
     world.keeps_writes = true;
-    simulate(seed, rng, world, san, tells)
+    simulate(seed, rng, world, san, with_timeline)
 }
 
 /// Like `run`, but with `nodes` machines, which also fail by the rack. `nodes` is clamped to the
@@ -182,7 +181,7 @@ fn simulate(
     mut rng: Rng,
     mut world: World,
     san: Option<SanPlan>,
-    tells: bool,
+    with_timeline: bool,
 ) -> Report {
     // Some worlds inject memory corruption. This fault has its own random stream, so that other
     // worlds are unaffected.
@@ -202,7 +201,7 @@ fn simulate(
     let mut cables = Rng(seed.rotate_left(16) ^ CABLE_SALT);
     let pulls = cables.chance(250);
     let mut clones = Rng(seed ^ CLONE_SALT);
-    world.timeline = tells.then(Vec::new);
+    world.timeline = with_timeline.then(Vec::new);
     let lease = world.times.lease;
     world.run(lease * 2);
     if san.is_some() {
@@ -279,7 +278,12 @@ fn simulate(
         report = report.merge_into(run_with_rollback(seed, !has_sets));
     }
     if report.violations.is_empty() && (is_large || seed.is_multiple_of(PARTITION_PERIOD)) {
-        return report.merge_into(partitions::simulate(seed, nodes, Level::NEWEST, tells));
+        return report.merge_into(partitions::simulate(
+            seed,
+            nodes,
+            Level::NEWEST,
+            with_timeline,
+        ));
     }
     report
 }
@@ -294,8 +298,8 @@ fn build_world(
     hosts: Option<u8>,
     guards: Guards,
 ) -> (World, Option<SanPlan>) {
-    let level = if seed % LEVEL_ONE_PERIOD == LEVEL_ONE_PERIOD - 1 {
-        Level::ONE
+    let level = if seed % OLDEST_LEVEL_PERIOD == OLDEST_LEVEL_PERIOD - 1 {
+        Level::OLDEST
     } else {
         Level::NEWEST
     };

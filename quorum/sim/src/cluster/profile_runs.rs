@@ -7,14 +7,14 @@ use super::initial_log::{GROUPS, database, node_name};
 use super::plan::{heal_and_check, pick, repair_all};
 use super::random_runs::play;
 use super::{Report, World};
-use crate::phases::run_recovery_phase;
-use crate::rng::Rng;
 use quorum_core::Instant;
 use quorum_core::change::Verb;
 use quorum_core::ids::Position;
 use quorum_core::level::Level;
-use quorum_core::node::internal::{ProfileChanges, ProfileGuards};
-use quorum_core::times::internal::Profile;
+use quorum_core::node::{ProfileChanges, ProfileGuards};
+use quorum_core::times::Profile;
+use quorum_disk_sim::phases::run_recovery_phase;
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 const ROUNDS: usize = 4;
@@ -27,7 +27,7 @@ const CHANGE_TIME_MAX: Duration = Duration::from_mins(6);
 #[must_use]
 pub fn run_with_profile_changes(seed: u64, guards: ProfileGuards) -> Report {
     let level = if seed % 5 == 4 {
-        Level::FIVE
+        Level::OLDEST
     } else {
         Level::NEWEST
     };

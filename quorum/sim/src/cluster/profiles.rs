@@ -3,9 +3,8 @@
 use super::World;
 use super::step::Step;
 use quorum_core::arbitration::ClusterTag;
-use quorum_core::node::internal::{ProfileChanges, ProfileGuards, ProfileNote, ProfileStage};
-use quorum_core::times::ClusterTimes;
-use quorum_core::times::internal::Profile;
+use quorum_core::node::{ProfileChanges, ProfileGuards, ProfileNote, ProfileStage};
+use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::update::DatabaseReplica;
 use std::time::Duration;
 
@@ -105,7 +104,7 @@ impl World {
     /// Starts the write or the restart that a node asks for.
     pub(super) fn drive_profile(&mut self, number: u8) {
         let host = self.host(number);
-        let (Some(node), life) = (&host.node, host.incarnation) else {
+        let (Some(node), incarnation) = (&host.node, host.incarnation) else {
             return;
         };
         let (note, restart_at) = (node.profile_note_to_store(), node.profile_restart_at());
@@ -119,7 +118,7 @@ impl World {
             let takes = Duration::from_millis(1 + self.rng.below(50));
             self.schedule(
                 takes,
-                Step::Profile(number, life, ProfileStep::Stored(note)),
+                Step::Profile(number, incarnation, ProfileStep::Stored(note)),
             );
         }
         if restart_at.is_some_and(|at| at <= self.local_time(number))
@@ -127,7 +126,7 @@ impl World {
         {
             self.schedule(
                 Duration::ZERO,
-                Step::Profile(number, life, ProfileStep::Stop),
+                Step::Profile(number, incarnation, ProfileStep::Stop),
             );
         }
     }
@@ -144,10 +143,10 @@ impl World {
                 self.count("restart for a profile");
                 self.host(number).save();
                 self.stop_service(number);
-                let life = self.hosts[&number].incarnation;
+                let incarnation = self.hosts[&number].incarnation;
                 self.schedule(
                     RESTART_TIME,
-                    Step::Profile(number, life, ProfileStep::Start),
+                    Step::Profile(number, incarnation, ProfileStep::Start),
                 );
             }
             ProfileStep::Start => self.start_again(number),

@@ -2,10 +2,10 @@
 
 use super::plan::build_world_of;
 use super::{Report, World};
-use crate::phases::run_fault_phase;
-use crate::rng::Rng;
 use quorum_core::database::Database;
 use quorum_core::node::Guards;
+use quorum_disk_sim::phases::run_fault_phase;
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 /// Builds a random cluster, and plays `scenario` in it. `initial_log` returns the database for a

@@ -4,8 +4,7 @@ use super::World;
 use super::step::Step;
 use quorum_core::Instant;
 use quorum_core::change::Verb;
-use quorum_core::history::internal::{Scene, Tracker, follow, scene, take_recipients};
-use quorum_core::history::{Downtime, Snapshot};
+use quorum_core::history::{Downtime, Scene, Snapshot, Tracker, follow, scene};
 use quorum_core::ids::NodeNumber;
 use quorum_core::node::Node;
 use std::time::Duration;
@@ -68,7 +67,7 @@ impl World {
             follow(tracker, node, at);
             tracker.observe(scene);
             let saves = tracker.take_should_save() || is_due;
-            let recipients = take_recipients(tracker, node);
+            let recipients = tracker.take_recipients(node);
             let snapshot = (saves || !recipients.is_empty()).then(|| tracker.snapshot(scene));
             (snapshot, saves, recipients, tracker.take_updates())
         });

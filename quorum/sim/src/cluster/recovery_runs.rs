@@ -8,13 +8,13 @@ use super::ordered_runs::set;
 use super::plan::{heal_and_check, pick, recovery_timeout, repair_all};
 use super::random_runs::play;
 use super::{Report, World};
-use crate::phases::run_recovery_phase;
-use crate::rng::Rng;
 use quorum_core::change::{Setting, Verb};
 use quorum_core::database::{Database, Value};
 use quorum_core::level::Level;
 use quorum_core::placement::State;
 use quorum_core::views::Assignment;
+use quorum_disk_sim::phases::run_recovery_phase;
+use quorum_disk_sim::rng::Rng;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

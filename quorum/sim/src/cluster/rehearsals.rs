@@ -8,16 +8,16 @@ use super::World;
 use super::disk_commands::nexus;
 use super::transitions::NodeRole;
 use super::write_faults::{Affected, WriteFault};
-use crate::san::Fate;
 use quorum_core::Instant;
-use quorum_core::arbitration::internal::rehearsal::{
+use quorum_core::arbitration::rehearsal::{
     Cause, Finding, Outcome, Reason, Rehearsal, Step, TRANSFER_BYTES_MIN,
 };
 use quorum_core::arbitration::{KeyParts, NodeNumber};
-use quorum_core::disks::internal::{Doubt, lacks_change_time};
-use quorum_core::internal::Probe;
-use quorum_core::node::internal::{Findings, Reporting};
+use quorum_core::conditions::Probe;
+use quorum_core::disks::{Doubt, lacks_change_time};
+use quorum_core::node::Findings;
 use quorum_core::placement::Gap;
+use quorum_disk_sim::san::Fate;
 use scsi::reservation::{Answer, Refusal, Verb};
 use scsi::wire::sense::key;
 use std::collections::BTreeMap;

@@ -12,9 +12,9 @@ use super::plan::{heal, heal_and_check, pick};
 use super::random_runs::play;
 use super::world::FaultRates;
 use super::{Report, World};
-use crate::rng::Rng;
 use quorum_core::ids::Position;
 use quorum_core::level::Level;
+use quorum_disk_sim::rng::Rng;
 
 /// Salt that gives these worlds an independent random stream for every seed.
 const SALT: u64 = 0x726f_6c6c_6261_636b;

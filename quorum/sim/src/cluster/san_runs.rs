@@ -10,9 +10,9 @@ use super::contender::TWIN_PAUSE;
 use super::mounts::GUARD_INTERVAL;
 use super::plan::{pick, repair_all, run_until_recovered};
 use super::san_faults::San;
-use crate::rng::Rng;
-use crate::san::{SanFault, draw_paths};
 use quorum_core::resource::Unit;
+use quorum_disk_sim::rng::Rng;
+use quorum_disk_sim::san::{SanFault, draw_paths};
 use std::time::Duration;
 
 /// Salt that gives the SAN an independent random stream for every seed.

@@ -5,7 +5,6 @@ use super::checkers::Checkers;
 use super::step::Step;
 use super::world::Link;
 use quorum_core::ids::NodeNumber;
-use quorum_core::internal::outputs::NodeOutput;
 use quorum_core::membership::{Body, MembershipEvent, Packet, Suspicion};
 use quorum_core::node::{Answer, DiskOrder, Event, Message, Output};
 use quorum_core::update::ReplicationMessage;
@@ -13,22 +12,22 @@ use std::time::Duration;
 
 impl World {
     pub(super) fn execute_node_output(&mut self, number: u8, output: Output) {
-        match output.into() {
-            NodeOutput::Datagram(to, datagram) => self.send_packet(number, to.0, &datagram.into()),
-            NodeOutput::Packet(to, packet) => self.send_packet(number, to.0, &packet),
-            NodeOutput::Message(to, message) => self.send_message(number, &to, &message),
-            NodeOutput::Disk(DiskOrder::StandInLine) => self.count("stands in line"),
-            NodeOutput::Disk(DiskOrder::Contend) => {
+        match output {
+            Output::Datagram(to, datagram) => self.send_packet(number, to.0, &datagram.into()),
+            Output::Packet(to, packet) => self.send_packet(number, to.0, &packet),
+            Output::Message(to, message) => self.send_message(number, &to, &message),
+            Output::Disk(DiskOrder::StandInLine) => self.count("stands in line"),
+            Output::Disk(DiskOrder::Contend) => {
                 self.count("contends");
                 Checkers::check_contender(self, number);
             }
-            NodeOutput::Disk(_) => {}
-            NodeOutput::Power(output) => self.execute_power_output(number, *output),
-            NodeOutput::Monitor(order) => {
+            Output::Disk(_) => {}
+            Output::Power(output) => self.execute_power_output(number, *output),
+            Output::Monitor(order) => {
                 self.check_order_steps(number, &order);
                 self.send_monitor_order(number, order);
             }
-            NodeOutput::Answer { ticket, answer } => {
+            Output::Answer { ticket, answer } => {
                 if !matches!(answer, Answer::Unknown { .. })
                     && let Some(ticket) = self.operators_ticket(number, ticket)
                 {
@@ -36,7 +35,7 @@ impl World {
                     self.on_request_answered(ticket, &answer);
                 }
             }
-            NodeOutput::Everywhere { position, .. } => {
+            Output::Everywhere { position, .. } => {
                 self.count("everywhere");
                 self.trace(number, || format!("hears that {position} is everywhere"));
                 // Ignore a record that the disk has since lost.
@@ -45,14 +44,14 @@ impl World {
                     Checkers::check_all_reads(self);
                 }
             }
-            NodeOutput::SetAside(aside) => {
+            Output::SetAside(aside) => {
                 self.count("copy set aside");
                 self.checkers.set_aside.insert(number);
                 self.host(number).is_visibly_corrupt = false;
                 self.trace(number, || format!("sets a copy aside: {:?}", aside.why));
                 self.host(number).discarded.push(*aside);
             }
-            NodeOutput::Event(event) => {
+            Output::Event(event) => {
                 self.count(event_name(&event));
                 self.trace(number, || format!("{event:?}"));
                 if let Event::Membership(MembershipEvent::Suspected { owner, why }) = event
@@ -61,8 +60,8 @@ impl World {
                     Checkers::check_suspicion(self, number, owner.0);
                 }
             }
-            NodeOutput::HealthCheck(output) => self.execute_check_output(number, *output),
-            other @ NodeOutput::Log(_) => self.trace(number, || format!("{other:?}")),
+            Output::HealthCheck(output) => self.execute_check_output(number, *output),
+            other @ Output::Log(_) => self.trace(number, || format!("{other:?}")),
         }
     }
 
@@ -94,7 +93,10 @@ impl World {
         }
         for to in to {
             self.messages += 1;
-            if matches!(message, Message::Parcel(ReplicationMessage::Snapshot(_))) {
+            if matches!(
+                message,
+                Message::Replication(ReplicationMessage::Snapshot(_))
+            ) {
                 self.count("snapshot sent");
             }
             let link = self.link(from, to.0);
@@ -194,7 +196,6 @@ fn event_name(event: &Event) -> &'static str {
             MembershipEvent::Suspected { .. } => "owner suspected",
             MembershipEvent::Lost { .. } => "member lost",
             MembershipEvent::Joined { .. } => "member joined",
-            _ => "other",
         },
         Event::Found(quorum_core::update::Found::Restored { .. }) => "lost records restored",
         Event::Found(_) => "copies differ",

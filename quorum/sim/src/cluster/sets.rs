@@ -16,12 +16,12 @@ use super::World;
 use super::disks::QuorumDisk;
 use super::host::Host;
 use super::log::RegionHandle;
-use crate::rng::Rng;
 use quorum_core::change::Verb;
 use quorum_core::ids::Position;
 use quorum_core::membership::Role;
 use quorum_core::update::DatabaseReplica;
 use quorum_core::views::{DiskPlace, DiskSet};
+use quorum_disk_sim::rng::Rng;
 
 /// Maximum number of disks in a simulation. They are named `wwid-1` and so on.
 const DISKS_MAX: u64 = 7;
@@ -85,7 +85,7 @@ impl World {
         let node = self.hosts[&number].node.as_ref().filter(|_| self.has_set);
         let orders = Role::Owner { ordering: true };
         let owner = node.filter(|node| node.role(self.local_time(number)) == orders);
-        let Some(copy) = owner.map(|node| node.copy().database()) else {
+        let Some(copy) = owner.map(|node| node.replica().database()) else {
             return;
         };
         if copy.views().cluster.disks.is_none() {

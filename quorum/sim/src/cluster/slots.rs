@@ -8,11 +8,10 @@ use super::host::QuorumDiskRecord;
 use super::step::Step;
 use super::writer::Writer;
 use quorum_core::Instant;
-use quorum_core::arbitration::internal::{Lineage, TermState, WriteAccess};
+use quorum_core::arbitration::{Lineage, TermState, WriteAccess};
 use quorum_core::disks::manager::{
     Contention, LastSet, LogJob, LogUpdate, Output, Slot, SlotEvent,
 };
-use quorum_core::internal::outputs::DiskOutput;
 use quorum_core::node::Node;
 use quorum_core::times::Times;
 use quorum_core::views::DiskPlace;
@@ -121,32 +120,33 @@ impl World {
     }
 
     fn execute_manager_output(&mut self, number: u8, output: Output) {
-        match output.into() {
-            DiskOutput::Node(output) => self.execute_node_output(number, output),
-            DiskOutput::Find(slot, place) => self.start_disk_search(number, slot, place),
-            DiskOutput::AtSeat(slot) => {
+        match output {
+            Output::Node(output) => self.execute_node_output(number, output),
+            Output::Find(slot, place) => self.start_disk_search(number, slot, place),
+            Output::AtSeat(slot) => {
                 let host = self.host(number);
                 host.slots.add(slot, host.seat.disk);
             }
-            DiskOutput::Arbiter(slot, order) => self.execute_arbiter_order(number, slot, order),
-            DiskOutput::Claim(slot, claim) => self.claim_log(number, slot, *claim),
-            DiskOutput::Log(slot, LogJob::Close) => self.close_log(number, slot),
-            DiskOutput::Log(slot, job) => self.submit_log_job(number, slot, job),
-            DiskOutput::Look(slot) => self.inspect_log(number, slot),
-            DiskOutput::Uses(_, place) => {
+            Output::Arbiter(slot, order) => self.execute_arbiter_order(number, slot, order),
+            Output::Claim(slot, claim) => self.claim_log(number, slot, *claim),
+            Output::Log(slot, LogJob::Close) => self.close_log(number, slot),
+            Output::Log(slot, job) => self.submit_log_job(number, slot, job),
+            Output::Look(slot) => self.inspect_log(number, slot),
+            Output::Uses(_, place) => {
                 self.count("another quorum disk is used");
                 self.trace(number, || format!("uses the disk {}", place.wwid));
             }
-            DiskOutput::KeepSeat => {
+            Output::KeepSeat => {
                 let single = self.hosts[&number].single_disk();
                 if let Some(disk) = single.map(|one| one.disk) {
                     self.save_quorum_disk_record(number, disk);
                 }
             }
-            DiskOutput::Voters(voters) => {
+            Output::Voters(voters) => {
                 let host = self.host(number);
                 let node = host.node.as_ref();
-                let after = |node: &Node| LastSet::after(host.set.as_ref(), node.copy().database());
+                let after =
+                    |node: &Node| LastSet::after(host.set.as_ref(), node.replica().database());
                 if let Some(set) = node.and_then(after) {
                     host.set = Some(set);
                 }
@@ -161,29 +161,36 @@ impl World {
                     self.save_quorum_disk_record(number, *disk);
                 }
             }
-            DiskOutput::RemoveNote => {
+            Output::RemoveNote => {
                 self.count("recovery abandoned");
                 self.trace(number, || "removes its note".into());
                 self.host(number).given_up = None;
             }
-            DiskOutput::Report(report)
+            Output::Report(report)
                 if self.has_set
                     && !matches!(report, quorum_core::disks::manager::Report::Event(_)) =>
             {
                 self.trace(number, || format!("{report:?}"));
             }
-            DiskOutput::Report(_) | DiskOutput::HasReturned => {}
+            Output::Report(_) | Output::HasReturned => {}
         }
     }
 
     fn save_quorum_disk_record(&mut self, number: u8, disk: usize) {
         let wwid = Some(self.disks[disk].wwid.clone());
-        let (life, seat) = (
+        let (incarnation, seat) = (
             self.hosts[&number].incarnation,
             QuorumDiskRecord { disk, wwid },
         );
         let takes = Duration::from_millis(1 + self.rng.below(20));
-        self.schedule(takes, Step::Seat { number, life, seat });
+        self.schedule(
+            takes,
+            Step::Seat {
+                number,
+                incarnation,
+                seat,
+            },
+        );
     }
 
     fn responsive_disk(&self, number: u8, place: &DiskPlace) -> Option<usize> {
@@ -196,10 +203,10 @@ impl World {
             Some(_) => Duration::from_millis(1 + self.rng.below(50)),
             None => FIND_TIMEOUT,
         };
-        let life = self.hosts[&number].incarnation;
+        let incarnation = self.hosts[&number].incarnation;
         let step = Step::DiskSearchDone {
             number,
-            life,
+            incarnation,
             slot,
             place,
         };
@@ -220,27 +227,27 @@ impl World {
         number: u8,
         slot: Slot,
         after: Duration,
-        news: SlotEvent,
+        update: SlotEvent,
     ) {
-        let life = self.hosts[&number].incarnation;
+        let incarnation = self.hosts[&number].incarnation;
         let step = Step::Disk {
             number,
-            life,
+            incarnation,
             slot,
-            news,
+            update,
         };
         self.schedule(after, step);
     }
 
-    pub(super) fn deliver_disk_update(&mut self, number: u8, slot: Slot, news: SlotEvent) {
+    pub(super) fn deliver_disk_update(&mut self, number: u8, slot: Slot, update: SlotEvent) {
         if matches!(
-            news,
+            update,
             SlotEvent::Held(_) | SlotEvent::Log(_, LogUpdate::Opened { .. })
         ) {
             self.maybe_repeat_grant(number);
         }
         self.with_node_and_disks(number, |custody, node, now| {
-            custody.on_slot_event(node, now, slot, news);
+            custody.on_slot_event(node, now, slot, update);
         });
     }
 }

@@ -15,17 +15,16 @@ use super::sets::disk_place;
 use super::transitions::NodeRole;
 use super::write_faults::{Affected, WriteFault};
 use super::{Report, World};
-use crate::clock::Clock;
-use crate::phases::run_recovery_phase;
-use crate::rng::Rng;
-use crate::san::{Breakage, SanFault, Symptom};
 use quorum_core::arbitration::Mode;
-use quorum_core::arbitration::internal::rehearsal::CHANGE_INTERVAL;
-use quorum_core::internal::Probe;
-use quorum_core::node::internal::Reporting;
+use quorum_core::arbitration::rehearsal::CHANGE_INTERVAL;
+use quorum_core::conditions::Probe;
 use quorum_core::placement::Votes;
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::views::DiskSet;
+use quorum_disk_sim::clock::Clock;
+use quorum_disk_sim::phases::run_recovery_phase;
+use quorum_disk_sim::rng::Rng;
+use quorum_disk_sim::san::{Breakage, SanFault, Symptom};
 use std::time::Duration;
 
 /// The count of the runs that end with one of the named exceptions.

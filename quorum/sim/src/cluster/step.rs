@@ -5,13 +5,12 @@ use super::host::QuorumDiskRecord;
 use super::power::PowerStep;
 use super::profiles::ProfileStep;
 use quorum_core::Instant;
-use quorum_core::arbitration::internal::Message as ArbiterMessage;
+use quorum_core::arbitration::Message as ArbiterMessage;
 use quorum_core::disks::manager::{self, Slot};
 use quorum_core::history::Snapshot;
 use quorum_core::membership::Packet;
 use quorum_core::node::Message;
-use quorum_core::resource::internal::{StepAnswer, StepId};
-use quorum_core::resource::{News, Order, Unit};
+use quorum_core::resource::{Order, ResourceUpdate, StepAnswer, StepId, Unit};
 use quorum_core::views::DiskPlace;
 
 /// A scheduled event.
@@ -42,7 +41,7 @@ pub(super) enum Step {
     /// This incarnation of the service makes an attempt of the check with this serial number.
     Attempt(u8, u64, Unit, u64),
     /// An update from the monitors reaches the service.
-    Monitors(u8, u64, News),
+    Monitors(u8, u64, ResourceUpdate),
     /// The monitors report their running resources to this incarnation of the service.
     Found(u8, u64),
     /// A command reaches the disk.
@@ -60,27 +59,27 @@ pub(super) enum Step {
     /// An update from one of the host's slots.
     Disk {
         number: u8,
-        life: u64,
+        incarnation: u64,
         slot: Slot,
-        news: manager::SlotEvent,
+        update: manager::SlotEvent,
     },
     /// The search for a disk completes.
     DiskSearchDone {
         number: u8,
-        life: u64,
+        incarnation: u64,
         slot: Slot,
         place: DiskPlace,
     },
     /// The host saves its record of the quorum disk for future starts of its service.
     Seat {
         number: u8,
-        life: u64,
+        incarnation: u64,
         seat: QuorumDiskRecord,
     },
     /// A log write completes.
     Log {
         number: u8,
-        life: u64,
+        incarnation: u64,
         slot: Slot,
     },
     /// The request with this ticket is due for a retry.
@@ -165,14 +164,14 @@ impl Step {
             Self::Message(from, to, _, message) => format!("{from} sends {to} {message:?}"),
             Self::Wake(number, _) => format!("{number} wakes"),
             Self::MonitorOrder(number, _, order) => format!("{number} carries out {order:?}"),
-            Self::Monitors(number, _, news) => format!("{number} hears {news:?}"),
+            Self::Monitors(number, _, update) => format!("{number} hears {update:?}"),
             Self::Found(number, _) => format!("{number} hears what it runs"),
             Self::Arbiter {
                 number, message, ..
             } => {
                 format!("the arbiter of {number} hears {message:?}")
             }
-            Self::Disk { number, news, .. } => format!("{number} hears {news:?}"),
+            Self::Disk { number, update, .. } => format!("{number} hears {update:?}"),
             Self::DiskSearchDone { number, place, .. } => {
                 format!("{number} has looked for {place:?}")
             }

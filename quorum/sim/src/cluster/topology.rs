@@ -12,14 +12,13 @@ use super::plan::{clear_failure_records, heal_and_check};
 use super::random_runs::play;
 use super::step::Step;
 use super::{Report, World};
-use crate::rng::Rng;
 use quorum_core::change::{NewResource, Setting, Verb};
 use quorum_core::database::{Database, Effect, TransactionPayload};
 use quorum_core::level::Level;
-use quorum_core::node::internal::{Findings, Reporting};
+use quorum_core::node::Findings;
 use quorum_core::placement::Obstacle;
-use quorum_core::reach::ROUND_INTERVAL;
-use quorum_core::reach::internal::Tracker;
+use quorum_core::reach::{ROUND_INTERVAL, Tracker};
+use quorum_disk_sim::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Number of rounds of probes in the fault phase.

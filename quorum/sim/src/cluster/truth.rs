@@ -44,8 +44,8 @@ impl ReferenceLog {
         {
             return Err(why);
         }
-        if let Some(news) = &mut self.unread {
-            news.push(transaction.clone());
+        if let Some(update) = &mut self.unread {
+            update.push(transaction.clone());
         }
         if let Some(asked) = transaction.request
             && let Some(first) = self.requests.insert(asked.id, position)
@@ -106,8 +106,8 @@ impl ReferenceLog {
     /// state. Called directly for a superseded log.
     pub(super) fn adopt_new_records(&mut self, transactions: &[Transaction]) -> Result<(), String> {
         let known = self.database.position();
-        let mut news = transactions.iter().filter(|one| one.position > known);
-        news.try_for_each(|transaction| self.append_committed(transaction))
+        let mut update = transactions.iter().filter(|one| one.position > known);
+        update.try_for_each(|transaction| self.append_committed(transaction))
     }
 
     /// Adopts a new owner's checkpoint if it is ahead of the log. This happens when a node still

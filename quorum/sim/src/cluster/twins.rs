@@ -8,10 +8,9 @@ use super::arbiter::Arbiter;
 use super::checkers::old_writes;
 use super::disk_commands::Client;
 use super::step::Step;
-use crate::san::Visitor;
 use quorum_core::Instant;
-use quorum_core::arbitration::Event;
-use quorum_core::arbitration::internal::{Lineage, Message, Order, Request};
+use quorum_core::arbitration::{Event, Lineage, Message, Order, Request};
+use quorum_disk_sim::san::Visitor;
 use std::time::Duration;
 
 pub(super) struct Twin {

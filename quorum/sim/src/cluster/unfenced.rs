@@ -1,7 +1,7 @@
 //! Hosts that hang, and groups whose storage accepts writes from any host.
 
 use super::World;
-use quorum_core::fencing::internal::all_storage;
+use quorum_core::fencing::all_storage;
 use std::time::Duration;
 
 /// A stall that outlasts every simulation.

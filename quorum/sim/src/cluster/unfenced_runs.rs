@@ -4,9 +4,9 @@ use super::Report;
 use super::initial_log::{GROUPS, apply_verb, database};
 use super::plan::{heal_and_check, pick};
 use super::random_runs::play;
-use crate::rng::Rng;
 use quorum_core::change::{Setting, Verb};
 use quorum_core::level::Level;
+use quorum_disk_sim::rng::Rng;
 
 /// Length of the fault phase, in leases.
 const FAULT_PHASE_LEASES: u32 = 30;

@@ -10,27 +10,22 @@ use super::san_faults::San;
 use super::step::Step;
 use super::transitions::NodeRole;
 use super::truth::ReferenceLog;
-use crate::clock::Clock;
 use crate::network::Network;
-use crate::rng::Rng;
-use crate::schedule::Schedule;
-use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::database::Database;
 use quorum_core::disks::manager::DiskManager;
-use quorum_core::history::internal::on_reconnected;
 use quorum_core::ids::{Incarnation, NodeNumber};
 use quorum_core::level::Level;
-use quorum_core::membership::AbsenceGuards;
-use quorum_core::membership::Body;
-use quorum_core::node::internal::{ProfileChanges, Reporting};
-use quorum_core::node::{Guards, Node, Now, Origin};
-use quorum_core::placement;
-use quorum_core::resource::internal::Stepping;
-use quorum_core::resource::{News, Order};
+use quorum_core::membership::{AbsenceGuards, Body};
+use quorum_core::node::{Guards, Node, Now, Origin, ProfileChanges};
+use quorum_core::resource::{Order, ResourceUpdate, Stepping};
 use quorum_core::times::ClusterTimes;
 use quorum_core::update::DatabaseReplica;
 use quorum_core::views::NODES_MAX;
+use quorum_core::{Instant, placement};
+use quorum_disk_sim::clock::Clock;
+use quorum_disk_sim::rng::Rng;
+use quorum_disk_sim::schedule::Schedule;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -340,7 +335,7 @@ impl World {
 
     /// Returns whether an invariant has been violated.
     #[must_use]
-    pub fn is_broken(&self) -> bool {
+    pub(crate) fn is_broken(&self) -> bool {
         !self.checkers.violations.is_empty()
     }
 
@@ -358,21 +353,20 @@ impl World {
                 return;
             }
         }
-        let is_current =
-            |world: &Self, number: u8, life: u64| world.hosts[&number].incarnation == life;
+        let is_current = |world: &Self, number: u8, incarnation: u64| {
+            world.hosts[&number].incarnation == incarnation
+        };
         match step {
             Step::Datagram(from, to, packet) => {
                 let (now, old) = (self.now, self.times_of(to).suspect_proof_age());
-                let needs_grants = self.truth.database.views().cluster.has_level(Level::TWO);
                 let host = self.host(to);
                 host.packets += 1;
-                let life = incarnation_of(to, host.incarnation);
+                let incarnation = incarnation_of(to, host.incarnation);
                 let own = host.node.as_ref();
                 let own = own.map(|node| node.views().cluster.disk_since);
                 host.silence.note_disk_change(own.unwrap_or_default());
                 for datagram in packet.enclosed_grant().into_iter().chain([packet.datagram]) {
-                    host.silence
-                        .on_datagram(now, &datagram, old, life, needs_grants);
+                    host.silence.on_datagram(now, &datagram, old, incarnation);
                     if matches!(datagram.body, Body::Grant(_)) {
                         host.granted = Some((from, datagram));
                     }
@@ -400,7 +394,7 @@ impl World {
             Step::Link(number, other, up) => {
                 if up {
                     self.with_tracker(number, |tracker, _, _| {
-                        on_reconnected(tracker, NodeNumber(other));
+                        tracker.on_reconnected(NodeNumber(other));
                     });
                 }
                 self.with_node(number, |node, now| node.link(now, NodeNumber(other), up));
@@ -413,22 +407,28 @@ impl World {
             Step::MonitorOrder(number, boot, order) => {
                 self.execute_monitor_order(number, boot, order);
             }
-            Step::Monitors(number, life, news) if is_current(self, number, life) => {
-                if let News::Failed(unit, why) = &news {
+            Step::Monitors(number, incarnation, update)
+                if is_current(self, number, incarnation) =>
+            {
+                if let ResourceUpdate::Failed(unit, why) = &update {
                     // On half of the hosts, failures count as found by a periodic check.
                     self.with_tracker(number, |tracker, _, scene| {
                         tracker.on_failure(scene, unit, why, number.is_multiple_of(2));
                     });
                 }
-                self.with_node(number, |node, now| node.on_monitor_event(now, news));
+                self.with_node(number, |node, now| node.on_monitor_event(now, update));
             }
-            Step::Performed(number, life, id, answer) if is_current(self, number, life) => {
+            Step::Performed(number, incarnation, id, answer)
+                if is_current(self, number, incarnation) =>
+            {
                 self.answer_order_step(number, id, answer);
             }
-            Step::Attempt(number, life, unit, serial) if is_current(self, number, life) => {
+            Step::Attempt(number, incarnation, unit, serial)
+                if is_current(self, number, incarnation) =>
+            {
                 self.make_attempt(number, &unit, serial);
             }
-            Step::Found(number, life) if is_current(self, number, life) => {
+            Step::Found(number, incarnation) if is_current(self, number, incarnation) => {
                 let found = self.hosts[&number].monitors.resources_to_report();
                 self.with_node(number, |node, now| node.on_final_inventory(now, found));
                 self.repeat_verdicts(number);
@@ -446,20 +446,32 @@ impl World {
             Step::Mount(number, id) => self.poll_mount(number, id),
             Step::Disk {
                 number,
-                life,
+                incarnation,
                 slot,
-                news,
-            } if is_current(self, number, life) => self.deliver_disk_update(number, slot, news),
+                update,
+            } if is_current(self, number, incarnation) => {
+                self.deliver_disk_update(number, slot, update);
+            }
             Step::DiskSearchDone {
                 number,
-                life,
+                incarnation,
                 slot,
                 place,
-            } if is_current(self, number, life) => self.finish_disk_search(number, slot, &place),
-            Step::Seat { number, life, seat } if is_current(self, number, life) => {
+            } if is_current(self, number, incarnation) => {
+                self.finish_disk_search(number, slot, &place);
+            }
+            Step::Seat {
+                number,
+                incarnation,
+                seat,
+            } if is_current(self, number, incarnation) => {
                 self.host(number).seat = seat;
             }
-            Step::Log { number, life, slot } if is_current(self, number, life) => {
+            Step::Log {
+                number,
+                incarnation,
+                slot,
+            } if is_current(self, number, incarnation) => {
                 self.complete_first_job(number, slot);
             }
             Step::RetryRequest(ticket) => self.retry_request(ticket),
@@ -470,7 +482,7 @@ impl World {
             Step::Probe(number) => self.probe_gateway(number),
             Step::Roll => self.poll_roll(),
             Step::Power(step) => self.step_power(step),
-            Step::Profile(number, life, step) if is_current(self, number, life) => {
+            Step::Profile(number, incarnation, step) if is_current(self, number, incarnation) => {
                 self.step_profile(number, step);
             }
             Step::Monitors(..)
@@ -591,16 +603,14 @@ impl World {
             cluster: CLUSTER,
             me: NodeNumber(number),
             fingerprint: fingerprint(number),
-            life: incarnation_of(number, host.incarnation),
+            incarnation: incarnation_of(number, host.incarnation),
             times,
             by_signals: host.by_signals,
-            copy: file.with_guards(guards.update),
+            replica: file.with_guards(guards.update),
             known: host.known.clone(),
             belongs: host.belongs,
         };
-        let mut node = Node::new(origin, now)
-            .with_guards(guards)
-            .without_released_states();
+        let mut node = Node::new(origin, now).with_guards(guards);
         node.set_node_limit(node_limit);
         node.set_profile_guards(profile_guards);
         if host.has_booted {
@@ -624,7 +634,7 @@ impl World {
             node.restore_readiness(unit, readiness);
         }
         // The monitors first finish the orders of the previous service.
-        let (report_at, life) = (host.monitors.busy_until, host.incarnation);
+        let (report_at, incarnation) = (host.monitors.busy_until, host.incarnation);
         let are_busy = report_at > Instant::ZERO && report_at >= started_at;
         if !are_busy {
             node.on_final_inventory(now, host.monitors.resources_to_report());
@@ -634,7 +644,7 @@ impl World {
         (host.wakes_at, host.started_at) = (None, started_at);
         (host.is_visibly_corrupt, host.has_bit_flip) = (false, false);
         if are_busy {
-            self.queue.put(report_at, Step::Found(number, life));
+            self.queue.put(report_at, Step::Found(number, incarnation));
         } else {
             self.repeat_verdicts(number);
         }
@@ -763,27 +773,27 @@ impl World {
             Checkers::check_start_order(self, number, boot, unit);
         }
         let refusal = self.refuse_mount(number, &order);
-        let news = refusal.or_else(|| self.host(number).monitors.execute(now, order));
+        let update = refusal.or_else(|| self.host(number).monitors.execute(now, order));
         if starts {
             self.mount_quorum_disk(number);
         }
         self.flush_mount(number);
-        self.send_monitor_updates(number, news);
+        self.send_monitor_updates(number, update);
         self.schedule_freeze(number);
     }
 
     pub(super) fn send_monitor_updates(
         &mut self,
         number: u8,
-        news: impl IntoIterator<Item = News>,
+        update: impl IntoIterator<Item = ResourceUpdate>,
     ) {
-        let life = self.hosts[&number].incarnation;
-        for news in news {
-            if self.is_premature_online(&news) {
+        let incarnation = self.hosts[&number].incarnation;
+        for update in update {
+            if self.is_premature_online(&update) {
                 continue;
             }
-            self.trace(number, || format!("{news:?}"));
-            self.schedule(Duration::ZERO, Step::Monitors(number, life, news));
+            self.trace(number, || format!("{update:?}"));
+            self.schedule(Duration::ZERO, Step::Monitors(number, incarnation, update));
         }
         self.poll_guest_workers();
         Checkers::check_groups(self);
@@ -817,9 +827,9 @@ impl World {
         let monitors = &mut self.host(number).monitors;
         monitors.watched = false;
         if over {
-            let news = monitors.freeze(now);
+            let update = monitors.freeze(now);
             self.count("frozen");
-            self.send_monitor_updates(number, news);
+            self.send_monitor_updates(number, update);
         }
         self.schedule_freeze(number);
     }

@@ -4,8 +4,8 @@ use super::initial_log::{GROUPS, database};
 use super::plan::{heal_and_check, pick};
 use super::random_runs::play;
 use super::{Report, World};
-use crate::rng::Rng;
 use quorum_core::level::Level;
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 /// The commands that a fault affects.

@@ -7,9 +7,8 @@ use super::log::{OpenLog, RegionHandle};
 use super::step::Step;
 use super::write_faults::Affected;
 use quorum_core::Instant;
-use quorum_core::arbitration::internal::WriteAccess;
+use quorum_core::arbitration::WriteAccess;
 use quorum_core::database::{Database, Transaction};
-use quorum_core::disks::internal::{verification_due, verify};
 use quorum_core::disks::manager::{LogClaim, LogJob, LogUpdate, Slot, SlotEvent, TermLog};
 use quorum_core::update::Record;
 use std::collections::VecDeque;
@@ -133,10 +132,10 @@ impl World {
         }
         let admits = self.write_block(disk, nexus(number, link));
         let log = self.region_for(disk, number, admits);
-        let news = open.execute_job(job.clone(), true, false);
+        let update = open.execute_job(job.clone(), true, false);
         log.set_admits_writes(false);
-        self.note_stored(&job, &news);
-        if matches!(news.first(), Some(LogUpdate::Durable(_))) && !self.disks[disk].is_former {
+        self.note_stored(&job, &update);
+        if matches!(update.first(), Some(LogUpdate::Durable(_))) && !self.disks[disk].is_former {
             self.count("record landed unknown to its owner");
             // A released disk accepts the write, but the record is void if a later owner has
             // already claimed this log.
@@ -163,8 +162,15 @@ impl World {
         };
         (writer.is_busy, writer.gives_up_at, writer.is_unanswered) = (true, None, false);
         let takes = self.write_delay.unwrap_or(Duration::from_millis(takes));
-        let life = self.hosts[&number].incarnation;
-        self.schedule(takes + reading, Step::Log { number, life, slot });
+        let incarnation = self.hosts[&number].incarnation;
+        self.schedule(
+            takes + reading,
+            Step::Log {
+                number,
+                incarnation,
+                slot,
+            },
+        );
     }
 
     /// Returns whether the log may be written now, and a link that works and may carry the write.
@@ -199,7 +205,7 @@ impl World {
     /// Completes the first job after its simulated delay.
     pub(super) fn complete_first_job(&mut self, number: u8, slot: Slot) {
         let bound = self.times_of(number).arbitration.command_bound;
-        let (now, life) = (self.now, self.hosts[&number].incarnation);
+        let (now, incarnation) = (self.now, self.hosts[&number].incarnation);
         let Some(disk) = self.slot(number, slot).map(|one| one.disk) else {
             return;
         };
@@ -226,7 +232,14 @@ impl World {
             WriteAccess::Granted | WriteAccess::Denied => false,
         };
         if waits && !writer.queue.is_empty() {
-            return self.schedule(bound / 4, Step::Log { number, life, slot });
+            return self.schedule(
+                bound / 4,
+                Step::Log {
+                    number,
+                    incarnation,
+                    slot,
+                },
+            );
         }
         writer.is_busy = false;
         let is_lost = std::mem::take(&mut writer.is_unanswered) && link.is_none();
@@ -254,13 +267,13 @@ impl World {
             return;
         }
         let log = self.log_for_writer(number, slot, link);
-        let news = match job {
+        let update = match job {
             Job::Claim(claim) => vec![self.execute_claim(number, slot, claim)],
             Job::Log(job) => self.execute_log_job(number, slot, job),
         };
         log.set_admits_writes(false);
-        for news in news {
-            self.report_log(number, slot, news);
+        for update in update {
+            self.report_log(number, slot, update);
         }
     }
 
@@ -268,8 +281,8 @@ impl World {
     pub(super) fn tend_idle_logs(&mut self) {
         for number in self.host_numbers() {
             for slot in Vec::from_iter(self.hosts[&number].slots.all.keys().copied()) {
-                for news in self.tend_log(number, slot).unwrap_or_default() {
-                    self.report_log(number, slot, news);
+                for update in self.tend_log(number, slot).unwrap_or_default() {
+                    self.report_log(number, slot, update);
                 }
             }
         }
@@ -282,14 +295,14 @@ impl World {
             .filter(|one| access == WriteAccess::Granted && !one.writer.is_busy)?;
         let age = now.saturating_since(one.writer.claimed_at);
         let is_due =
-            |open: &mut OpenLog| open.log.wants_seal() || verification_due(&open.log) <= age;
+            |open: &mut OpenLog| open.log.wants_seal() || open.log.verification_due() <= age;
         let mut open = one.writer.open.take_if(is_due)?;
         let region = self.log_for_writer(number, slot, link);
-        let mut news = Vec::from_iter(open.log.seal());
-        news.extend(verify(&mut open.log, false, || age));
+        let mut update = Vec::from_iter(open.log.seal());
+        update.extend(open.log.verify(false, || age));
         region.set_admits_writes(false);
         self.slot(number, slot)?.writer.open = Some(open).filter(|open| !open.log.has_ended());
-        Some(news)
+        Some(update)
     }
 
     /// Returns the disk's log. It accepts this node's writes only if the simulated disk accepts a
@@ -323,7 +336,7 @@ impl World {
         let (disk, key) = (one.disk, one.term().and_then(|term| term.key));
         one.writer.claimed_at = now;
         let (node, blank) = (self.hosts[&number].node.as_ref(), Database::new());
-        let replica = node.map_or(&blank, |node| node.copy().database());
+        let replica = node.map_or(&blank, |node| node.replica().database());
         let (log, mut damage) = (&self.disks[disk].log, None);
         let claimed = log.claim((number, key), incarnation, claim, replica, &mut damage);
         if let Some(damage) = damage {
@@ -388,12 +401,12 @@ impl World {
                 .into_iter()
                 .collect();
         };
-        let news = open.execute_job(job.clone(), is_proved, is_settled);
+        let update = open.execute_job(job.clone(), is_proved, is_settled);
         let is_of_a_set = open.is_of_a_set;
         one.writer.open.take_if(|open| open.log.has_ended());
-        self.note_stored(&job, &news);
+        self.note_stored(&job, &update);
         let counts = !is_of_a_set && !self.disks[disk].is_former;
-        match (&job, news.first()) {
+        match (&job, update.first()) {
             (LogJob::Append(records), Some(LogUpdate::Durable(upto))) if counts => {
                 for record in records.iter().filter(|record| record.position() <= *upto) {
                     self.commit_record(record.transaction());
@@ -415,11 +428,11 @@ impl World {
             (LogJob::Replace(..), Some(LogUpdate::Checkpointed(_))) => self.count("log replaced"),
             _ => {}
         }
-        news
+        update
     }
 
-    fn note_stored(&mut self, job: &LogJob, news: &[LogUpdate]) {
-        if let (LogJob::Append(records), Some(LogUpdate::Durable(upto))) = (job, news.first()) {
+    fn note_stored(&mut self, job: &LogJob, update: &[LogUpdate]) {
+        if let (LogJob::Append(records), Some(LogUpdate::Durable(upto))) = (job, update.first()) {
             for record in records.iter().filter(|record| record.position() <= *upto) {
                 self.checkers.history.note_stored(record.transaction());
             }
@@ -459,20 +472,20 @@ impl World {
         jobs.any(|job| matches!(job, Job::Claim(_)))
     }
 
-    fn report_log(&mut self, number: u8, slot: Slot, news: LogUpdate) {
-        if let LogUpdate::Ended(why) = &news {
+    fn report_log(&mut self, number: u8, slot: Slot, update: LogUpdate) {
+        if let LogUpdate::Ended(why) = &update {
             self.count("log has ended");
             self.trace(number, || format!("its log has ended: {why}"));
-        } else if matches!(news, LogUpdate::Full(_)) {
+        } else if matches!(update, LogUpdate::Full(_)) {
             self.count("log is full");
-        } else if let LogUpdate::Damaged(_) | LogUpdate::Repaired(_) = news {
-            self.trace(number, || format!("{news:?}"));
-            if matches!(news, LogUpdate::Repaired(_)) {
+        } else if let LogUpdate::Damaged(_) | LogUpdate::Repaired(_) = update {
+            self.trace(number, || format!("{update:?}"));
+            if matches!(update, LogUpdate::Repaired(_)) {
                 self.count("log repaired");
             }
         }
         if let Some(ticket) = self.slot(number, slot).map(|one| one.writer.ticket) {
-            self.schedule_disk_update(number, slot, Duration::ZERO, SlotEvent::Log(ticket, news));
+            self.schedule_disk_update(number, slot, Duration::ZERO, SlotEvent::Log(ticket, update));
         }
     }
 }

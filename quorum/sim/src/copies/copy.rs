@@ -1,7 +1,6 @@
 //! A model of a resource's copies and of the replication between them.
 
-use quorum_core::copies::internal::Provenance;
-use quorum_core::copies::{Data, Link, LocalCopyState, Role};
+use quorum_core::copies::{Data, Link, LocalCopyState, Provenance, Role};
 use quorum_core::ids::Position;
 use std::collections::{BTreeMap, BTreeSet};
 

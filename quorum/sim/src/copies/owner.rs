@@ -5,7 +5,8 @@ use quorum_core::change::{Change, Verb};
 use quorum_core::copies::Question;
 use quorum_core::database::{Database, Refusal, Transaction, TransactionPayload};
 use quorum_core::ids::{ClusterId, NodeNumber, Position};
-use quorum_core::placement::{Clock, Seen, plan};
+use quorum_core::placement::Guards;
+use quorum_core::placement::{Clock, Facts};
 
 /// The name of the only group.
 pub(super) const GROUP: &str = "db";
@@ -65,7 +66,7 @@ impl Owner {
         std::mem::take(&mut self.held)
     }
 
-    pub(super) fn apply_change(&mut self, verb: Verb, seen: &Seen) -> Result<Position, Refusal> {
+    pub(super) fn apply_change(&mut self, verb: Verb, seen: &Facts) -> Result<Position, Refusal> {
         let change = Change::from_bytes(&Change::from(verb).to_bytes());
         let change = change.expect("what is sent is understood");
         let effects = change.validate(&self.newest, seen, self.next_position())?;
@@ -74,9 +75,14 @@ impl Owner {
     }
 
     /// Runs one round of the planner, and returns the reasons for its orders.
-    pub(super) fn plan(&mut self, seen: &Seen) -> Vec<String> {
+    pub(super) fn plan(&mut self, seen: &Facts) -> Vec<String> {
         let mut reasons = Vec::new();
-        for order in plan(&self.newest, seen, self.next_position(), self.clock) {
+        for order in seen.plan(
+            Guards::ALL_ON,
+            &self.newest,
+            self.next_position(),
+            self.clock,
+        ) {
             self.append(TransactionPayload::Change(order.effects));
             reasons.push(order.reason);
         }

@@ -9,9 +9,9 @@
 
 use super::owner::GROUP;
 use super::world::{Shape, World};
-use crate::rng::Rng;
 use quorum_core::change::Verb;
 use quorum_core::copies::{Data, Link, Role};
+use quorum_disk_sim::rng::Rng;
 
 /// Number of events in a world's fault phase.
 const FAULT_PHASE_EVENTS: u32 = 1500;

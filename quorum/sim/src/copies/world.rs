@@ -4,16 +4,14 @@
 use super::copy::{Resource, SimulatedCopy};
 use super::owner::{Answer, GROUP, Owner};
 use quorum_core::change::{NewResource, Setting, Verb};
-use quorum_core::copies::internal::{
-    Circumstances, Comparison, Content, Provenance, pending_refill, set_circumstances,
-};
 use quorum_core::copies::{
-    Data, Inspection, RemoteDataPresence, ReplicaController, ReplicationContext, Role, Step,
+    Circumstances, Comparison, Content, Data, Inspection, Provenance, RemoteDataPresence,
+    ReplicaController, ReplicationContext, Role, Step,
 };
 use quorum_core::database::Database;
 use quorum_core::ids::Position;
 use quorum_core::level::Level;
-use quorum_core::placement::{ObservedFailure, ObservedNode, Seen, state_of};
+use quorum_core::placement::{Facts, NodeFacts, ObservedFailure};
 use quorum_core::views::{Assignment, Group};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -133,7 +131,7 @@ impl World {
         let level = Level::NEWEST;
         let admissions = names.iter().map(admit);
         for verb in admissions.chain([Verb::RaiseLevel { level }, create]) {
-            let made = world.owner.apply_change(verb, &Seen::default());
+            let made = world.owner.apply_change(verb, &Facts::default());
             made.expect("a world can be set up");
         }
         world.flush();
@@ -152,16 +150,16 @@ impl World {
         self.owner.durable.views().groups.get(GROUP)
     }
 
-    fn planner_view(&self) -> Seen {
-        let mut seen = Seen {
+    fn planner_view(&self) -> Facts {
+        let mut seen = Facts {
             owner: "witness".into(),
-            ..Seen::default()
+            ..Facts::default()
         };
         for (name, node) in &self.nodes {
-            let one = ObservedNode {
+            let one = NodeFacts {
                 member: node.reach == MemberState::Member,
                 end_is_over: node.reach == MemberState::Expired,
-                ..ObservedNode::default()
+                ..NodeFacts::default()
             };
             seen.nodes.insert(name.clone(), one);
             if node.reach != MemberState::Member {
@@ -261,13 +259,13 @@ impl World {
                 false => Content::Unused,
             };
             let others = BTreeMap::new();
-            let is_given_up = pending_refill(duty, copy.refilled).is_some() || !requires_proof;
+            let is_given_up = duty.pending_refill(copy.refilled).is_some() || !requires_proof;
             let circumstances = Circumstances {
                 comparison: (!is_given_up).then_some(Comparison { own, others }),
                 provenance: copy.provenance,
                 ..Circumstances::default()
             };
-            set_circumstances(&mut inspection, circumstances);
+            inspection.circumstances = circumstances;
             copy.provenance = Provenance::after(duty, &inspection);
             inspection
         };
@@ -285,7 +283,7 @@ impl World {
     fn follow(&mut self, name: &str, index: usize, duty: &ReplicationContext) -> String {
         let Assignment { node, at, .. } = duty.assignment.clone().expect("it has one");
         let resource = &mut self.resources[index];
-        let refill = pending_refill(duty, resource.copies[name].refilled);
+        let refill = duty.pending_refill(resource.copies[name].refilled);
         if refill.is_some() {
             let given_up = &resource.copies[name].writes;
             resource.stranded = &resource.stranded - given_up;
@@ -385,7 +383,7 @@ impl World {
             question: answer.question.clone(),
             at_ms: self.owner.clock.wall_ms,
         };
-        let result = self.owner.apply_change(verb, &Seen::default());
+        let result = self.owner.apply_change(verb, &Facts::default());
         let current = format_set(&answer.question.current);
         answer.entry = result.as_ref().ok().copied();
         self.owner.held.push(answer);
@@ -661,12 +659,9 @@ impl World {
 
     /// Describes the group's state and its current copies.
     pub(super) fn summary(&self) -> String {
-        let state = state_of(
-            &self.owner.durable,
-            &self.planner_view(),
-            self.owner.clock,
-            GROUP,
-        );
+        let state = self
+            .planner_view()
+            .state_of(&self.owner.durable, self.owner.clock, GROUP);
         let state = state.map_or("is gone".into(), |state| state.to_string());
         let record = self.group().and_then(|group| group.copies.as_ref());
         let record = record.map_or("no record".into(), |one| format_set(&one.current));

@@ -24,7 +24,7 @@ pub(super) const fn damage_without(guard: Guard) -> Entry {
             Script("the_log_with_the_highest_epoch_counts_and_not_the_longest"),
             violations::LOG_FORKS,
         ),
-        Guard::CopyWaitsForTheEpoch => safety(
+        Guard::ReplicaWaitsForTheEpoch => safety(
             Script("a_record_on_one_disk_is_done_only_with_the_next_epoch"),
             violations::REPLICA_HAS_UNCOMMITTED_RECORD,
         ),

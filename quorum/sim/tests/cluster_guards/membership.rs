@@ -10,7 +10,7 @@ pub(super) use quorum_core::membership::{Guard, Guards};
 pub(super) const fn damage_without(guard: Guard) -> Entry {
     match guard {
         // Safety.
-        Guard::GrantNamesLife => safety(
+        Guard::GrantNamesIncarnation => safety(
             Script("a_grant_to_a_former_life_prolongs_nothing"),
             violations::RUNS_TWICE,
         ),
@@ -53,7 +53,7 @@ pub(super) const fn damage_without(guard: Guard) -> Entry {
             Script("two_wrong_clocks_end_no_lease_too_early"),
             violations::RUNS_TWICE,
         ),
-        Guard::LeavingNamesLife => safety(
+        Guard::LeavingNamesIncarnation => safety(
             Script("what_a_node_said_when_it_left_ends_nothing_of_its_next_life"),
             violations::RUNS_TWICE,
         ),
@@ -77,7 +77,7 @@ pub(super) const fn damage_without(guard: Guard) -> Entry {
             Script("a_forgotten_node_that_takes_the_disk_runs_no_group_twice"),
             violations::RUNS_TWICE,
         ),
-        Guard::PromiseNamesLife => safety(
+        Guard::PromiseNamesIncarnation => safety(
             Script("a_promise_to_a_former_life_is_worth_nothing"),
             violations::RUNS_TWICE,
         ),

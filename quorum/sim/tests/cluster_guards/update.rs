@@ -41,7 +41,7 @@ pub(super) const fn damage_without(guard: Guard) -> Entry {
             Script("a_copy_that_went_wrong_in_memory_is_no_checkpoint"),
             violations::CHECKPOINT_IS_CORRUPT,
         ),
-        Guard::SnapshotsIncludeTheCopy => safety(
+        Guard::SnapshotsIncludeTheReplica => safety(
             Script("a_late_snapshot_of_a_former_owner_takes_nothing_away"),
             violations::REPLICA_GOES_BACK,
         ),
@@ -53,7 +53,7 @@ pub(super) const fn damage_without(guard: Guard) -> Entry {
             Script("when_copies_differ_the_log_decides"),
             violations::REPLICAS_DIFFER,
         ),
-        Guard::OwnCopyIsCompared => safety(
+        Guard::OwnReplicaIsCompared => safety(
             Script("what_the_disk_has_lost_comes_back_from_a_member"),
             violations::REPLICA_GOES_BACK,
         ),
@@ -61,7 +61,7 @@ pub(super) const fn damage_without(guard: Guard) -> Entry {
             Script("what_the_disk_has_lost_comes_back_from_a_member"),
             violations::CHANGE_IS_LOST,
         ),
-        Guard::NewestCopyCounts => safety(
+        Guard::NewestReplicaCounts => safety(
             Script("a_new_owner_that_knew_more_than_the_log_starts_no_second_copy"),
             violations::CHANGE_IS_LOST,
         ),

@@ -98,13 +98,13 @@ fn clusters_keep_their_invariants_across_disk_moves() {
 /// `qctl sim cluster --one-fault` runs all of them.
 #[test]
 fn fault_during_a_disk_move_leaves_one_authoritative_disk() {
-    for life in
+    for incarnation in
         (single_fault_run_count() - disk_move_run_count()..single_fault_run_count()).step_by(331)
     {
-        let report = one_fault(life, Guards::default(), false);
+        let report = one_fault(incarnation, Guards::default(), false);
         assert!(
             report.violations.is_empty(),
-            "life {life}: {:?}",
+            "life {incarnation}: {:?}",
             report.violations
         );
     }

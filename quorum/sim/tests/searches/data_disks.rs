@@ -1,7 +1,7 @@
 //! Tests that no data disk is open to a lost node, and that the checker notices a broken rule.
 
 use crate::seeds;
-use quorum_sim::cluster::internal::{Mistake, run_with_data_disks};
+use quorum_sim::cluster::{Mistake, run_with_data_disks};
 
 /// `DATA_DISK_SEEDS=FROM..END` selects other seeds.
 #[test]

@@ -4,10 +4,9 @@
 //! Add `STEP=1` for every single-fault run.
 
 use quorum_core::node::Guards;
-use quorum_sim::cluster::internal::run_with_rollback;
 use quorum_sim::cluster::{
-    Report, disk_move_run_count, disk_set_run_count, one_fault, run, seeds_with_hosted_disks,
-    seeds_with_sets, single_fault_run_count,
+    Report, disk_move_run_count, disk_set_run_count, one_fault, run, run_with_rollback,
+    seeds_with_hosted_disks, seeds_with_sets, single_fault_run_count,
 };
 use std::collections::BTreeMap;
 
@@ -105,9 +104,11 @@ fn node_without_a_replica_inspects_every_known_disk() {
 #[test]
 fn one_fault_while_the_set_changes_harms_nothing() {
     let end = single_fault_run_count() - disk_move_run_count();
-    for life in (end - disk_set_run_count()..end).step_by(number_from_env("STEP").unwrap_or(1201)) {
-        assert_no_violations(&format!("life {life}"), |traces| {
-            one_fault(life, Guards::default(), traces)
+    for incarnation in
+        (end - disk_set_run_count()..end).step_by(number_from_env("STEP").unwrap_or(1201))
+    {
+        assert_no_violations(&format!("life {incarnation}"), |traces| {
+            one_fault(incarnation, Guards::default(), traces)
         });
     }
 }

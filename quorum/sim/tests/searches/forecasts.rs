@@ -1,6 +1,6 @@
 //! Compares forecasts with what random clusters do.
 
-use quorum_sim::cluster::internal::{
+use quorum_sim::cluster::{
     check_network_forecasts, check_node_forecasts, check_states_while_the_disk_falters,
 };
 

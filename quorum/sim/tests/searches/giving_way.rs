@@ -1,7 +1,7 @@
 //! Owners whose writes fail at random.
 
 use crate::seeds;
-use quorum_sim::cluster::internal::run_with_write_faults;
+use quorum_sim::cluster::run_with_write_faults;
 
 /// `WRITE_FAULT_SEEDS=FROM..END` selects other seeds.
 #[test]

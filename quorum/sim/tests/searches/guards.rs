@@ -10,14 +10,14 @@
 //!
 //! Some guards need a situation that no seed produces: cloned hosts, or tools that act without the
 //! owner's knowledge. Those guards have a script in `testscripts/guards`.
-//! `quorum/core/tests/arbitration/guards.rs` has the same checks for single state machines.
+//! `quorum/disk-sim/tests/arbitration/guards.rs` has the same checks for single state machines.
 
 use crate::worlds::{read_script, run_world_script};
 use quorum_core::arbitration::{Guard, Guards, Mode};
-use quorum_sim::checkers::Property;
-use quorum_sim::plan::{FixedParameters, Plan};
-use quorum_sim::run::run;
-use quorum_sim::world::TimelineDetail;
+use quorum_disk_sim::arbitration::checkers::Property;
+use quorum_disk_sim::arbitration::plan::{FixedParameters, Plan};
+use quorum_disk_sim::arbitration::run::run;
+use quorum_disk_sim::arbitration::world::TimelineDetail;
 
 /// Number of seeds to try, starting at the seed listed for the guard.
 const SEEDS_TO_TRY: u64 = 100;
@@ -200,7 +200,7 @@ fn verify(guard: Guard, property: Property, detector: &Detector) -> Result<(), S
 
 #[test]
 fn every_guard_that_is_disabled_fails_a_checker() {
-    let failures = Guard::ALL.iter().filter_map(|guard| {
+    let failures = Guard::without_san().filter_map(|guard| {
         let why = match DETECTORS.iter().find(|(named, ..)| named == guard) {
             Some((_, property, detector)) => verify(*guard, *property, detector).err()?,
             None => "no world is named".into(),

@@ -1,7 +1,7 @@
 //! The history of outages in whole clusters.
 
 use crate::seeds;
-use quorum_sim::cluster::internal::run_with_history;
+use quorum_sim::cluster::run_with_history;
 
 /// `HISTORY_SEEDS=FROM..END` selects other seeds.
 #[test]

@@ -1,9 +1,7 @@
 //! One random damaged sector in a log.
 
 use crate::seeds;
-use quorum_sim::cluster::internal::{
-    run_with_a_damaged_sector, run_with_damage_and_lagging_replicas,
-};
+use quorum_sim::cluster::{run_with_a_damaged_sector, run_with_damage_and_lagging_replicas};
 
 /// `DAMAGE_SEEDS=FROM..END` selects other seeds.
 #[test]

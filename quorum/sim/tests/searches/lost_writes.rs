@@ -1,9 +1,9 @@
 //! Random worlds of arbitration whose log loses writes.
 
 use quorum_core::arbitration::Mode;
-use quorum_sim::plan::{FixedParameters, Plan};
-use quorum_sim::run::run;
-use quorum_sim::world::TimelineDetail;
+use quorum_disk_sim::arbitration::plan::{FixedParameters, Plan};
+use quorum_disk_sim::arbitration::run::run;
+use quorum_disk_sim::arbitration::world::TimelineDetail;
 
 /// A write that is lost on one path must not land once the log has continued on another.
 #[test]

@@ -1,7 +1,7 @@
 //! Worlds whose seed draws the features. `qctl sim cluster --mixed` plays fresh ones.
 
 use crate::seeds;
-use quorum_sim::cluster::internal::run_mixed;
+use quorum_sim::cluster::run_mixed;
 
 #[test]
 fn features_are_safe_together_and_recover() {

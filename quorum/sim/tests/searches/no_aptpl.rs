@@ -1,7 +1,7 @@
 //! Whole clusters on quorum disks without APTPL.
 
 use crate::seeds;
-use quorum_sim::cluster::internal::run_without_aptpl;
+use quorum_sim::cluster::run_without_aptpl;
 
 /// `NO_APTPL_SEEDS=FROM..END` selects other seeds.
 #[test]

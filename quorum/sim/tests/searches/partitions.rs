@@ -1,20 +1,7 @@
 //! Lasting partitions of healthy clusters.
 
 use quorum_core::level::Level;
-use quorum_sim::cluster::internal::{measure_failover, run_partition};
-
-#[test]
-fn the_marks_do_not_delay_an_ordinary_failover() {
-    let [without, with] = [Level::ONE, Level::TWO].map(|level| {
-        let times =
-            (0..16).map(|seed| measure_failover(seed, level).expect("the groups fail over"));
-        times.sum::<f64>() / 16.0
-    });
-    assert!(
-        with <= without + 0.5,
-        "{with} heartbeats, and {without} at level 1"
-    );
-}
+use quorum_sim::cluster::run_partition;
 
 /// Set `SEED` and `SEEDS` to test other partitions.
 #[test]
@@ -23,9 +10,9 @@ fn the_better_side_wins_and_keeps_the_disk() {
     let (first, seeds) = (number("SEED").unwrap_or(0), number("SEEDS").unwrap_or(60));
     let mut changes = 0;
     for seed in first..first + seeds {
-        let report = run_partition(seed, None, Level::TWO, false);
+        let report = run_partition(seed, None, Level::OLDEST, false);
         if !report.violations.is_empty() {
-            let timeline = run_partition(seed, None, Level::TWO, true)
+            let timeline = run_partition(seed, None, Level::OLDEST, true)
                 .timeline
                 .join("\n");
             panic!("{timeline}\nseed {seed}: {:?}", report.violations);
@@ -44,12 +31,12 @@ fn a_successor_behind_a_dead_switch_takes_the_groups_after_the_tolerance() {
 
 #[test]
 fn an_idle_owner_keeps_the_disk_while_its_only_worker_misses_heartbeats() {
-    let (newest, two) = (Level::NEWEST, Level::TWO);
+    let (newest, oldest) = (Level::NEWEST, Level::OLDEST);
     for (seed, level) in [
         (7992, newest),
         (20376, newest),
-        (200_345, two),
-        (201_396, two),
+        (200_345, oldest),
+        (201_396, oldest),
     ] {
         let report = run_partition(seed, None, level, false);
         assert!(report.violations.is_empty(), "{:?}", report.violations);
@@ -69,11 +56,4 @@ fn a_yielded_disk_does_not_go_to_a_worse_side() {
         assert!(report.violations.is_empty(), "{:?}", report.violations);
         assert!(report.counts.contains_key("partition: another owner"));
     }
-}
-
-#[test]
-fn below_level_two_a_cut_off_owner_defeats_the_majority() {
-    let mut violations =
-        (0..20).flat_map(|seed| run_partition(seed, None, Level::ONE, false).violations);
-    assert!(violations.any(|text| text.contains("won the disk, and not one of")));
 }

@@ -1,8 +1,8 @@
 //! Whole clusters that change their timing profile.
 
 use crate::seeds;
-use quorum_core::node::internal::ProfileGuards;
-use quorum_sim::cluster::internal::run_with_profile_changes;
+use quorum_core::node::ProfileGuards;
+use quorum_sim::cluster::run_with_profile_changes;
 
 /// `PROFILE_SEEDS=FROM..END` selects other seeds.
 #[test]

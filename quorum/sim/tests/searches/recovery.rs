@@ -1,7 +1,7 @@
 //! Tests health checks, retries and tolerance under random faults.
 
 use crate::seeds;
-use quorum_sim::cluster::internal::run_with_recovery;
+use quorum_sim::cluster::run_with_recovery;
 
 #[test]
 fn failed_groups_return_and_stuns_move_nothing() {

@@ -5,9 +5,9 @@
 )]
 
 use crate::seeds;
-use quorum_core::arbitration::internal::retime::{Guard, Guards};
-use quorum_sim::arbitration::internal::play_retime;
-use quorum_sim::arbitration::world::TimelineDetail;
+use quorum_core::arbitration::retime::{Guard, Guards};
+use quorum_disk_sim::arbitration::play_retime;
+use quorum_disk_sim::arbitration::world::TimelineDetail;
 use std::collections::BTreeMap;
 
 #[test]

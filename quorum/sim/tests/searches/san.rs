@@ -2,8 +2,7 @@
 
 use crate::seeds;
 use quorum_core::node::Guards;
-use quorum_sim::cluster::internal::{run_ignoring_old_writes, seeds_with_san};
-use quorum_sim::cluster::run;
+use quorum_sim::cluster::{run, run_ignoring_old_writes, seeds_with_san};
 
 /// Returns the seed of the cluster with a SAN's faults that has this index.
 fn san_seed(index: u64) -> u64 {

@@ -1,7 +1,7 @@
 //! Whole clusters with one lasting fault of a standby or of the disk.
 
 use crate::seeds;
-use quorum_sim::cluster::internal::{EXCUSED_TAKEOVERS, run_with_standby_fault};
+use quorum_sim::cluster::{EXCUSED_TAKEOVERS, run_with_standby_fault};
 use std::collections::BTreeMap;
 
 /// The largest share of runs that may end with a named exception, in percent.

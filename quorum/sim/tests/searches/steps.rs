@@ -1,7 +1,7 @@
 //! Tests starts and stops whose steps are slow, fail or hang.
 
 use crate::seeds;
-use quorum_sim::cluster::internal::{Mistake, run_with_faulty_steps};
+use quorum_sim::cluster::{Mistake, run_with_faulty_steps};
 
 /// `STEP_SEEDS=FROM..END` selects other seeds.
 #[test]

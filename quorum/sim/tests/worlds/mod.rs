@@ -2,7 +2,7 @@
 
 use goldenscript::{Command, Context, Runner};
 use quorum_core::arbitration::Guards;
-use quorum_sim::script::ScriptedWorld;
+use quorum_disk_sim::arbitration::script::ScriptedWorld;
 use std::error::Error;
 use std::path::Path;
 

@@ -3,7 +3,7 @@
 use super::{SameUnit, Unconfirmed, lock};
 use crate::device::{Companion, Completion, Data, Device, DeviceError, ResetError};
 use crate::disk::Path;
-use crate::internal::transient::Transient;
+use crate::procedures::transient::Transient;
 use crate::reservation::{Answer, Capabilities, Exchange, Reply, ResetScope, Unsent, Verb};
 use crate::reservations::Reservations;
 use crate::wire::ParameterError;

@@ -5,12 +5,13 @@ use super::identify::{Connected, Detail, Login};
 use super::reconnect::{BackgroundLogin, SessionCount};
 use super::url::{Url, split_session};
 use super::{arbiter_isid, lun_isid, os, own_isid, verbs_isid};
-use crate::compat::texts::UNOPENED_PATH;
 use crate::disk::attempt::{Progress, gather, timeout_error};
-use crate::disk::internal::{ArbiterPreview, PlannedSession, has_name};
 use crate::disk::paths::path_from_device;
 use crate::disk::same_unit::SameUnit;
-use crate::disk::{AccessMethod, Disk, Identity, OpenError, Options, Path, Purpose, Wait};
+use crate::disk::{
+    AccessMethod, ArbiterPreview, Disk, Identity, OpenError, Options, Path, PlannedSession,
+    Purpose, Remarks, Wait, has_name,
+};
 use crate::iscsi::keyring::Keyring;
 use crate::iscsi::name::check_name;
 use crate::iscsi::negotiation::Preferences;
@@ -78,20 +79,25 @@ pub(crate) fn open_disk(
         return Err(error.unwrap_or_else(|| bad_name(name, "the URL has no portal".to_owned())));
     };
     paths.append(&mut late_paths);
-    let fate = if logs_in_later {
-        "a path will be retried later"
-    } else {
-        UNOPENED_PATH
+    let mut remarks = Remarks {
+        all: remarks(options.purpose, &keyring),
+        ..Remarks::default()
     };
-    let mut remarks = remarks(options.purpose, &keyring);
-    remarks.extend(errors.iter().map(|error| format!("{fate}: {error}")));
+    for error in &errors {
+        if logs_in_later {
+            remarks.retry_path(error);
+        } else {
+            remarks.omit_path(error);
+        }
+    }
     Ok(Disk {
         name: name.to_owned(),
         identity,
         paths,
         usages: Vec::new(),
         attached: Vec::new(),
-        remarks,
+        remarks: remarks.all,
+        unopened_paths: remarks.unopened_paths,
     })
 }
 

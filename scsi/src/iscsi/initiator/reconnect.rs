@@ -15,9 +15,8 @@
 use super::device::Nexus;
 use super::identify::{Connected, Detail, Login};
 use crate::device::DeviceError;
-use crate::disk::Identity;
 use crate::disk::attempt::{Attempt, Progress, STRAGGLER_WAIT};
-use crate::disk::internal::has_name;
+use crate::disk::{Identity, has_name};
 use crate::reservation::Unsent;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};

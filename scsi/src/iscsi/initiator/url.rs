@@ -5,9 +5,9 @@
 //! A URL must not contain a password, because URLs are visible in the process list and in logs.
 //! Secrets come from a file ([`crate::iscsi::keyring`]).
 
-use crate::internal::passwords;
 use crate::iscsi::name::check_sendable;
 use crate::iscsi::pdu::Lun;
+use crate::passwords;
 use std::fmt;
 
 /// The port that is assigned to iSCSI.

@@ -5,7 +5,7 @@
 //! For quirks of the logical unit itself, see [`crate::logical_unit::Behaviour`]. In this module,
 //! "the first address" means the server's first listen address.
 
-use crate::internal::transient::ALUA_TRANSITION;
+use crate::procedures::transient::ALUA_TRANSITION;
 use crate::wire::cdb::{Cdb, Command, PrInAction, PrOutAction};
 use crate::wire::sense::Sense;
 use std::fmt;

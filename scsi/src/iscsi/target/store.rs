@@ -7,7 +7,7 @@
 //! only after all three steps.
 
 use super::backend::Store;
-use crate::internal::files::{Readers, create_for, open_disk};
+use crate::host::files::{Readers, create_for, open_disk};
 use crate::iscsi::os;
 use crate::logical_unit::{
     BLOCK_BYTES, Config, IMAGE_BYTES_MAX, ImageError, LogicalUnit, Media, MediaError, SERIAL_MAX,

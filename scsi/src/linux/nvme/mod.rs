@@ -41,7 +41,7 @@ pub(super) use topology::host_id_of;
 
 use super::abi::NvmePassthruCmd;
 use super::errno;
-use crate::internal::transient::outcome_of;
+use crate::procedures::transient::outcome_of;
 use crate::reservation::{
     Answer, Capabilities, Exchange, PersistentState, Refusal, Reply, ResetSupport, Support,
     TypeMask, Uncertainty, Unsent, Verb,

@@ -193,8 +193,8 @@ fn nonzero_status_is_an_error() {
 
 #[test]
 fn the_status_of_a_read_counts_as_its_scsi_equivalent() {
-    use crate::internal::transient::Transient;
-    use crate::internal::{is_path_failure, is_rejected_request};
+    use crate::procedures::transient::Transient;
+    use crate::procedures::{is_path_failure, is_rejected_request};
     for (status, transient, is_of_path, is_rejected) in [
         (0x021, Some(Transient::Busy), false, false),
         (0x007, Some(Transient::Transition), false, false),

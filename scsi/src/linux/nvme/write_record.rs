@@ -11,7 +11,7 @@
 //!
 //! Both are little-endian. Programs of different versions share the file.
 
-use crate::internal::lock_file;
+use crate::host::lock_file;
 use std::fs::{File, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;

@@ -1,7 +1,7 @@
 //! Tests paths that change, on fake sysfs trees.
 
 use super::*;
-use crate::disk::internal::NewPaths;
+use crate::disk::NewPaths;
 use crate::reservation::Verb;
 use std::time::Duration;
 

@@ -13,7 +13,7 @@
 //! | no status, sent | `OutcomeUnknown` |
 
 use crate::device::{Completion, DeviceError, ResetError};
-use crate::internal::transient::{COMMUNICATION_FAILURE, outcome_of};
+use crate::procedures::transient::{COMMUNICATION_FAILURE, outcome_of};
 use crate::reservation::{Answer, Refusal, Reply, Uncertainty, Verb};
 use crate::wire::sense::Sense;
 use crate::wire::status::Status;

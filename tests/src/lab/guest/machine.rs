@@ -12,7 +12,7 @@
 
 use ::tests::protocol::PORT_NAME;
 use anyhow::{Context as _, Result};
-use quorum::keeper::die_with_parent;
+use quorum_arbiter::keeper::die_with_parent;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;

@@ -10,7 +10,7 @@
 //! and port as a duplicate.
 
 use anyhow::{Context as _, Result};
-use quorum::keeper::die_with_parent;
+use quorum_arbiter::keeper::die_with_parent;
 use serde_json::Value;
 use std::fmt::Write as _;
 use std::io::{BufRead as _, BufReader};

@@ -36,7 +36,7 @@ use quorum_host::mounts::{self, Table, open_root};
 use quorum_host::pinned::{Pinned, unmount_at};
 use quorum_host::{content, in_use, shutdown};
 use record::{Position, RecordFile};
-use scsi::disk::internal::foreign_paths;
+use scsi::disk::foreign_paths;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;

@@ -7,12 +7,11 @@ use crate::common::words::quoted;
 use crate::disk::holder_times::has_tag;
 use crate::log::taking::Taking;
 use qlog::{Epoch, Root};
-use quorum_protocol::arbitration::internal::retime::{Goal, Survey};
+use quorum_protocol::arbitration::retime::{Goal, Survey};
 use quorum_protocol::arbitration::{KeyParts, Mode, NodeNumber};
-use quorum_protocol::times::Times;
-use quorum_protocol::times::internal::{Profile, describe_label};
+use quorum_protocol::times::{Profile, Times, describe_label};
 use scsi::disk::Disk;
-use scsi::internal::own::may_cover;
+use scsi::procedures::own::may_cover;
 use scsi::reservation::{NexusId, PersistentState, Registration};
 use scsi::wire::transport_id::TransportId;
 

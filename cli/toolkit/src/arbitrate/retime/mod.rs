@@ -22,7 +22,7 @@ use crate::log::retime::Args;
 use crate::log::taking::Taking;
 use qlog::Epoch;
 use quorum_arbiter::arbiter::Ownership;
-use quorum_protocol::arbitration::internal::retime::{Refusal, Retime, Survey};
+use quorum_protocol::arbitration::retime::{Refusal, Retime, Survey};
 use report::{Progress, RetimeReport};
 use stage::Worker;
 use std::collections::BTreeSet;

@@ -11,7 +11,7 @@ use crate::log::moving::{Args, Move};
 use qlog::{Claim, Fencing, Owner};
 use quorum_arbiter::arbiter::Ownership;
 use quorum_arbiter::log::repeat_while_transient;
-use quorum_protocol::arbitration::internal::retime::Retime;
+use quorum_protocol::arbitration::retime::Retime;
 use std::sync::Arc;
 
 /// Prints the plan, and carries it out if the user has confirmed it.
@@ -37,7 +37,7 @@ pub(crate) fn run(args: &Args, context: &mut Context) -> Result<Exit, Failure> {
     let work = |log: &LogAccess, retime: &Retime, ownership: &Ownership, context: &Context| {
         let opened = repeat_while_transient(ownership, || {
             let storage = log.storage_for_owner(ownership)?;
-            check_label(retime, &qlog::internal::peek_any(&storage)?.0.cluster)?;
+            check_label(retime, &qlog::maintenance::peek_any(&storage)?.0.cluster)?;
             Ok(storage)
         });
         let old = match opened {

@@ -15,13 +15,13 @@ use qlog::Cluster;
 use quorum_arbiter::arbiter::{
     Arbiter, ArbiterEvent, ContendOptions, LockError, Ownership, Scheduling, StartError, now,
 };
-use quorum_arbiter::internal::exclusion::{Exclusion, PendingProof};
-use quorum_arbiter::internal::setup::{
+use quorum_arbiter::disk::exclusion::{Exclusion, PendingProof};
+use quorum_arbiter::log::{ExpectedCluster, LogError, claim_opened};
+use quorum_arbiter::setup::{
     ExpectedDisk, Guards, OPEN_TIMEOUT, SessionLocks, SetupError, SharedContent, directories,
     settings,
 };
-use quorum_arbiter::log::{ExpectedCluster, LogError, claim_opened};
-use quorum_protocol::arbitration::internal::retime::{Action, Retime, Stage};
+use quorum_protocol::arbitration::retime::{Action, Retime, Stage};
 use quorum_protocol::arbitration::{Config, Mode, Policy, Refused, Stopped};
 use scsi::disk::Options;
 use scsi::reservation::Verb;
@@ -241,7 +241,7 @@ pub(super) fn relabel(
             name: subject.name.clone(),
             times: goal.times.to_bytes(),
         };
-        qlog::internal::relabel(&mut found, label);
+        qlog::maintenance::relabel(&mut found, label);
         Ok((found, ()))
     };
     let expected = ExpectedCluster::from(goal.name.as_str());

@@ -15,12 +15,11 @@ use crate::log::moving::STORE_NAME;
 use crate::log::taking::Taking;
 use crate::log::{failure, location, retime, unit};
 use qlog::{Cluster, Epoch, Inactive, OpenError, Root};
-use quorum_arbiter::internal::classify::Contents;
-use quorum_arbiter::internal::setup::{OPEN_TIMEOUT, SetupError, unique_name};
-use quorum_protocol::arbitration::internal::retime::{Goal, Guards, Survey};
+use quorum_arbiter::disk::classify::Contents;
+use quorum_arbiter::setup::{OPEN_TIMEOUT, SetupError, unique_name};
+use quorum_protocol::arbitration::retime::{Goal, Guards, Survey};
 use quorum_protocol::arbitration::{KeyParts, Mode, NodeNumber, Refused};
-use quorum_protocol::times::internal::{Choice, Profile, describe_label, from_label};
-use quorum_protocol::times::{Demand, Times};
+use quorum_protocol::times::{Choice, Demand, Profile, Times, describe_label, from_label};
 use scsi::disk::Disk;
 use scsi::reservation::{Answer, Key, PersistentState, Verb};
 use std::path::{Path, PathBuf};
@@ -189,7 +188,7 @@ fn read_log(path: &Path, context: &Context) -> Result<(Root, Option<Inactive>, V
     require_existing(&path.display().to_string())?;
     let (place, storage) = location::open(path, context)?;
     let unreadable = |error| failure::from_open(path, &error);
-    let (root, inactive) = qlog::internal::peek_any(&storage).map_err(unreadable)?;
+    let (root, inactive) = qlog::maintenance::peek_any(&storage).map_err(unreadable)?;
     let name = &root.cluster.name;
     if place.offset > 0 || has_cluster_id(name) {
         return Err(Failure::new(
@@ -203,7 +202,9 @@ fn read_log(path: &Path, context: &Context) -> Result<(Root, Option<Inactive>, V
         let next = "name the log of `qctl arbitrate` or of an election";
         return Err(Failure::new(Exit::Foreign, message, next));
     }
-    let terms = qlog::internal::history(&storage).map_err(unreadable)?.terms;
+    let terms = qlog::maintenance::history(&storage)
+        .map_err(unreadable)?
+        .terms;
     let nodes = terms.iter().map(|term| term.claimant.node);
     let nodes = nodes.chain([root.owner.node]).collect();
     Ok((root, inactive, nodes))
@@ -267,7 +268,7 @@ fn survey(root: &Root, disk: &mut Disk, mode: Mode) -> Result<Survey, Failure> {
     let state = match mode {
         Mode::Spc2 => PersistentState::default(),
         Mode::Persistent => {
-            scsi::internal::read_state(&mut disk.paths, OPEN_TIMEOUT).map_err(|answer| {
+            scsi::procedures::read_state(&mut disk.paths, OPEN_TIMEOUT).map_err(|answer| {
                 if answer == Answer::Unsupported {
                     let refused = Refused::Unsupported("persistent reservations".into());
                     return refusal_error(&disk.name, &refused);

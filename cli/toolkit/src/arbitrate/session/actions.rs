@@ -12,7 +12,6 @@ use crate::common::exit::{Exit, Failure, Outcome};
 use quorum_arbiter::keeper::SupervisedCommand;
 use quorum_arbiter::log::LogError;
 use quorum_protocol::arbitration::Stopped;
-use quorum_protocol::internal::outputs::TenancyOutput;
 use quorum_protocol::tenancy::{Input, Output, Phase};
 use std::io;
 use std::time::Duration;
@@ -23,18 +22,18 @@ const RELEASE_MARGIN: Duration = Duration::from_secs(5);
 impl Session<'_> {
     /// Executes `output`. Returns the resulting input if it is available immediately.
     pub(super) fn execute(&mut self, output: Output) -> Option<Input> {
-        match output.into() {
-            TenancyOutput::Enter(phase) => {
+        match output {
+            Output::Enter(phase) => {
                 if phase == Phase::Losing {
                     self.fail_queued_writes();
                 }
                 self.notify_manager(phase);
             }
-            TenancyOutput::Mount => {
+            Output::Mount => {
                 let permit = self.mount_permit();
                 self.spawn_mount_action(move |mount| Message::Mounted(mount.mount(&permit)));
             }
-            TenancyOutput::Unmount => {
+            Output::Unmount => {
                 let (log, end) = (self.claimed.take(), self.term_end());
                 let verifier = self.log.as_ref().map(|log| log.verifier.clone());
                 self.spawn_mount_action(move |mount| {
@@ -45,39 +44,39 @@ impl Session<'_> {
                     Message::Unmounted(mount.unmount())
                 });
             }
-            TenancyOutput::Detach => {
+            Output::Detach => {
                 self.spawn_mount_action(|mount| Message::Detached(mount.detach()));
             }
-            TenancyOutput::ClaimLog => return self.claim_log(),
-            TenancyOutput::KeepLog => {
+            Output::ClaimLog => return self.claim_log(),
+            Output::KeepLog => {
                 if let Some(Ok(log)) = self.claim_result.take() {
                     self.arbiter.record_log_claim(log.incarnation());
                     self.claimed = Some(log);
                 }
             }
-            TenancyOutput::DropLog => self.claimed = None,
-            TenancyOutput::BlameLog => self.report_log_failure(),
-            TenancyOutput::Mark => return self.send_hand_over_mark(),
-            TenancyOutput::Start => return self.start_command(),
-            TenancyOutput::Stop if self.history.has_rival => {
+            Output::DropLog => self.claimed = None,
+            Output::BlameLog => self.report_log_failure(),
+            Output::Mark => return self.send_hand_over_mark(),
+            Output::Start => return self.start_command(),
+            Output::Stop if self.history.has_rival => {
                 self.command.iter().for_each(|it| it.stop(self.loss_grace));
             }
-            TenancyOutput::Stop => self.command.iter().for_each(|it| it.stop(self.args.grace)),
-            TenancyOutput::Kill => self.command.iter().for_each(SupervisedCommand::kill),
-            TenancyOutput::Fence => self.command.iter().for_each(SupervisedCommand::fence),
-            TenancyOutput::KillKeeper => {
+            Output::Stop => self.command.iter().for_each(|it| it.stop(self.args.grace)),
+            Output::Kill => self.command.iter().for_each(SupervisedCommand::kill),
+            Output::Fence => self.command.iter().for_each(SupervisedCommand::fence),
+            Output::KillKeeper => {
                 self.command.iter().for_each(SupervisedCommand::kill_keeper);
             }
-            TenancyOutput::Release => {
+            Output::Release => {
                 self.release();
                 self.show_wait_for_successor();
             }
-            TenancyOutput::Park => {
+            Output::Park => {
                 self.arbiter.park();
                 self.show_wait_for_successor();
             }
-            TenancyOutput::DisarmWatchdog => self.arbiter.disarm_watchdog(),
-            TenancyOutput::TellStopped {
+            Output::DisarmWatchdog => self.arbiter.disarm_watchdog(),
+            Output::ReportStopped {
                 at,
                 why,
                 handed_over,
@@ -94,17 +93,17 @@ impl Session<'_> {
                 };
                 self.print_at(instant_to_moment(at), what);
             }
-            TenancyOutput::TellUnmounted { error } => self.report_unmounted(error),
-            TenancyOutput::TellMarked { error } => {
+            Output::ReportUnmounted { error } => self.report_unmounted(error),
+            Output::ReportMarked { error } => {
                 let epoch = self.claimed.take().map_or(0, |log| log.epoch().0);
                 self.print(What::LogParked { epoch, error });
             }
-            TenancyOutput::TellLogHangs => {
+            Output::ReportLogHangs => {
                 self.print_remark(
                     "the log is not responding; giving up the disk without updating the log",
                 );
             }
-            TenancyOutput::TellAllHangs => {
+            Output::ReportAllHangs => {
                 self.print_remark(
                     "shutdown is blocked in the kernel; giving up on the remaining cleanup",
                 );
@@ -144,7 +143,6 @@ impl Session<'_> {
                 notify_stopping(self.stop_time);
             }
             Phase::Contending => {}
-            _ => {}
         }
     }
 

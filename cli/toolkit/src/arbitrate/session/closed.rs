@@ -1,11 +1,9 @@
 //! Reports a disk that this node leaves reserved, and warns if a disk cannot stay reserved.
 
 use super::Session;
-use crate::arbitrate::Args;
-use crate::arbitrate::event_text;
 use crate::arbitrate::record::What;
+use crate::arbitrate::{Args, event_text};
 use crate::common::words::quoted;
-use quorum_arbiter::arbiter::internal::has_kept_disk_closed;
 use quorum_protocol::arbitration::{KeyParts, Mode, Stopped};
 
 /// Returns the warning for a file system whose disk may open to the writes of a lost node.
@@ -29,7 +27,7 @@ impl Session<'_> {
     /// reserved on purpose. That is as clean a stop, and has the same reason and exit code.
     pub(super) fn as_requested(&self, why: &Stopped) -> Stopped {
         match why {
-            Stopped::Released { .. } if has_kept_disk_closed(&self.arbiter) => {
+            Stopped::Released { .. } if self.arbiter.has_kept_disk_closed() => {
                 if self.tenancy.term_history().held {
                     Stopped::Released { confirmed: true }
                 } else {
@@ -70,7 +68,7 @@ impl Session<'_> {
             kept_reserved,
             ..
         } = &mut event
-            && (has_kept_disk_closed(&self.arbiter) || self.has_withdrawn_as_holder(why))
+            && (self.arbiter.has_kept_disk_closed() || self.has_withdrawn_as_holder(why))
         {
             self.manager.set_status("stopped; the disk stays reserved");
             *kept_reserved = true;

@@ -6,12 +6,11 @@ use crate::arbitrate::mount::Mount;
 use crate::arbitrate::record::What;
 use crate::common::clock::since_boot;
 use nix::unistd::Pid;
-use quorum_arbiter::internal::guard::Guard;
+use quorum_arbiter::keeper::guard::Guard;
 use quorum_arbiter::keeper::{
     Cgroup, CommandUpdate, DEADLINE_EXPIRED_ERRNO, DeadlineAction, Job, Report, SupervisedCommand,
 };
-use quorum_protocol::tenancy::internal::FreezeInput;
-use quorum_protocol::tenancy::{Input, Phase};
+use quorum_protocol::tenancy::{FreezeInput, Input, Phase};
 use std::fs::{File, read_to_string};
 use std::sync::LazyLock;
 
@@ -132,7 +131,7 @@ impl Session<'_> {
                     (true, _) => "ownership of the disk was not confirmed in time",
                     (false, Phase::Losing) => "the disk is lost",
                     (false, Phase::Owning | Phase::Stopping) => "asked to stop",
-                    (false, Phase::Contending | Phase::Releasing | _) => {
+                    (false, Phase::Contending | Phase::Releasing) => {
                         "the command should not be running"
                     }
                 };

@@ -6,11 +6,11 @@ use crate::arbitrate::record::What;
 use crate::common::words::quoted;
 use crate::disk::held::describe_protection;
 use qlog::OpenError;
-use quorum_arbiter::arbiter::internal::{access_right_of, can_outlast_pause, end_term};
 use quorum_arbiter::arbiter::now;
 use quorum_arbiter::log::LogError;
-use quorum_protocol::tenancy::internal::{FreezeInput, FreezeOutput, handle_freeze, poll_freeze};
-use quorum_protocol::tenancy::{Input, Phase};
+use quorum_protocol::tenancy::{
+    FreezeInput, FreezeOutput, Input, Phase, handle_freeze, poll_freeze,
+};
 use std::io;
 
 impl Session<'_> {
@@ -19,7 +19,7 @@ impl Session<'_> {
         let Some(ownership) = self.arbiter.ownership() else {
             return;
         };
-        self.tenancy.set_access_right(access_right_of(&ownership));
+        self.tenancy.set_access_right(ownership.access_right());
         if std::mem::replace(&mut self.term, ownership.term()) != ownership.term() {
             handle_freeze(&mut self.tenancy, now(), FreezeInput::Resumed);
             if let Some(command) = &self.command {
@@ -33,7 +33,7 @@ impl Session<'_> {
         let (Some(_), Some(ownership)) = (self.args.freeze_for, self.arbiter.ownership()) else {
             return;
         };
-        let active = can_outlast_pause(&ownership);
+        let active = ownership.can_outlast_pause();
         if std::mem::replace(&mut self.is_protected, active) != active {
             let words = describe_protection(active).to_owned();
             self.print(What::FreezeProtection { active, words });
@@ -86,7 +86,7 @@ impl Session<'_> {
             match output {
                 FreezeOutput::Sync => self.spawn_mount_action(|it| Message::Synced(it.sync())),
                 FreezeOutput::Thaw(until) => self.command.iter().for_each(|it| it.thaw(until)),
-                FreezeOutput::EndTerm => end_term(&self.arbiter),
+                FreezeOutput::EndTerm => self.arbiter.end_term(),
             }
         }
     }

@@ -1,10 +1,9 @@
 //! Obeys `qctl disk hand-over --to`.
 
 use super::Session;
-use qlog::internal::Ending;
-use quorum_arbiter::arbiter::internal::name_successor;
-use quorum_arbiter::internal::hand_over::Successor;
-use quorum_arbiter::internal::presence::PresenceFile;
+use qlog::maintenance::Ending;
+use quorum_arbiter::hand_over::Successor;
+use quorum_arbiter::host::presence::PresenceFile;
 use quorum_protocol::tenancy::{Input, Phase};
 
 impl Session<'_> {
@@ -16,7 +15,7 @@ impl Session<'_> {
         }
         if let Some(node) = successor {
             self.successor = successor;
-            name_successor(&self.arbiter, node);
+            self.arbiter.name_successor(node);
             self.print_remark(&format!(
                 "an operator has asked for a hand-over to node {node}"
             ));

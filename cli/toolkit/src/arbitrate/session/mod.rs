@@ -35,10 +35,8 @@ mod term_end;
 
 pub(super) use start::{block_signals, failure_from_start_error};
 
-use super::Args;
 use super::again::{self, Attempt};
 use super::command_record::CommandRecordFile;
-use super::event_text;
 use super::live_status::LiveStatus;
 use super::log_verifier::Finding;
 use super::node_number::DefaultNode;
@@ -50,29 +48,27 @@ use super::setup::Setup;
 use super::signals::{HAND_OVER_SIGNAL, PARKED_SIGNAL, Signals};
 use super::site::Site;
 use super::systemd::ServiceManager;
+use super::{Args, event_text};
 use crate::common::Context;
 use crate::common::clock::{self, Moment, ms};
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::Output;
 use nix::poll::PollTimeout;
 use nix::sys::signal::Signal;
-use qlog::internal::Ending;
+use qlog::maintenance::Ending;
 use qlog::{ClaimError, OpenError};
 use quorum_arbiter::arbiter::{
     Arbiter, ArbiterEvent, ContendOptions, Notice, Scheduling, make_thread_urgent, now,
 };
-use quorum_arbiter::internal::epoch_file::EpochFile;
-use quorum_arbiter::internal::guard::Guard;
-use quorum_arbiter::internal::hand_over::Successor;
-use quorum_arbiter::internal::presence::{Presence, PresenceFile, Program};
-use quorum_arbiter::internal::rehearsal::Report;
+use quorum_arbiter::hand_over::Successor;
+use quorum_arbiter::host::epoch_file::EpochFile;
+use quorum_arbiter::host::presence::{Presence, PresenceFile, Program};
+use quorum_arbiter::keeper::guard::Guard;
 use quorum_arbiter::keeper::{CommandUpdate, DEADLINE_EXPIRED_ERRNO, SupervisedCommand};
 use quorum_arbiter::log::{LogError, ParkError};
+use quorum_arbiter::rehearsal::Report;
 use quorum_protocol::arbitration::{ClusterTag, Event, KeyParts, Mode, Refused, Stopped};
-use quorum_protocol::tenancy::internal::{
-    Setup as TenancySetup, pause_after, write_failed, write_succeeded,
-};
-use quorum_protocol::tenancy::{Input, LogPlace, Tenancy};
+use quorum_protocol::tenancy::{Input, LogPlace, Setup as TenancySetup, Tenancy};
 use quorum_protocol::times::Times;
 use quorum_protocol::{Instant, Machine as _};
 use scsi::reservation::Reservation;
@@ -430,7 +426,7 @@ impl Session<'_> {
             Message::LogClosed => self.arbiter.release(),
             Message::LogFinding(Finding::Superseded) => {
                 // The next claim decides whether the term can continue.
-                write_failed(&mut self.tenancy, now());
+                self.tenancy.write_failed(now());
                 self.step(Input::Tick);
             }
             Message::LogFinding(Finding::Damage(text)) => {
@@ -516,7 +512,7 @@ impl Session<'_> {
                 if let Some(warning) = &claim.warning {
                     self.print_remark(&format!("warning: {warning}"));
                 }
-                write_succeeded(&mut self.tenancy);
+                self.tenancy.write_succeeded();
                 Input::LogClaimed
             }
             Err(error) => Input::LogFailed {
@@ -655,7 +651,7 @@ impl Session<'_> {
             .map(|_| "another host has the same default node number".to_owned());
         let (reason, pause) = (
             renumbered.or_else(|| self.reason_to_repeat(&verdict)),
-            pause_after(&self.tenancy, times),
+            self.tenancy.pause_after(times),
         );
         let again_in = reason.is_some().then_some(pause);
         self.print(match reason {

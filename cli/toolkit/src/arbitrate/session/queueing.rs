@@ -2,7 +2,7 @@
 
 use super::{Message, Session};
 use crate::arbitrate::queueing;
-use quorum_arbiter::internal::setup::within;
+use quorum_arbiter::setup::within;
 use std::time::Duration;
 
 /// How long the end of an attempt waits for multipathd.

@@ -5,8 +5,8 @@ use crate::arbitrate::mount;
 use crate::arbitrate::record::What;
 use crate::common::Global;
 use crate::disk::opening::open_without_usages;
-use quorum_arbiter::internal::rehearsal::{Report, WaitingRehearsal};
-use quorum_arbiter::internal::setup::OPEN_TIMEOUT;
+use quorum_arbiter::rehearsal::{Report, WaitingRehearsal};
+use quorum_arbiter::setup::OPEN_TIMEOUT;
 use quorum_protocol::arbitration::Config;
 use scsi::disk::Options;
 

@@ -2,9 +2,9 @@
 
 use super::{Message, Session};
 use crate::arbitrate::quorum_log::OwnedLog;
-use qlog::internal::{End, Ending, record_end};
+use qlog::maintenance::{End, Ending, record_end};
 use quorum_arbiter::arbiter::now;
-use quorum_arbiter::internal::wall_clock::wall_ms_at;
+use quorum_arbiter::host::wall_clock::wall_ms_at;
 use std::sync::mpsc::sync_channel;
 
 impl Session<'_> {

@@ -3,9 +3,9 @@
 use super::worst::CHECK_COMMANDS;
 use crate::bench::report::quantity;
 use crate::common::clock::ms;
-use quorum_arbiter::internal::disk_fit::{Fit, round_trip_limit};
+use quorum_arbiter::disk::disk_fit::{Fit, round_trip_limit};
 use quorum_protocol::arbitration::Mode;
-use quorum_protocol::times::internal::Profile;
+use quorum_protocol::times::Profile;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

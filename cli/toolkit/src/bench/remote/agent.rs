@@ -18,7 +18,7 @@ use crate::contest::contender::each_line;
 use crate::contest::{Contest, ContestMessage};
 use crate::disk::condition::{Admission, Condition};
 use crate::disk::{list, opening};
-use scsi::disk::internal::has_name;
+use scsi::disk::has_name;
 use scsi::reservation::Key;
 use serde_json::{Value, json};
 use std::sync::mpsc::{SyncSender, sync_channel};

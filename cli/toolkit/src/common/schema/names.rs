@@ -1,7 +1,7 @@
 //! Schemas for fields that hold the name of a core type, for use in `#[schemars(with = "...")]`.
 
 use quorum_protocol::arbitration::Mode;
-use quorum_protocol::times::internal::Profile;
+use quorum_protocol::times::Profile;
 use schemars::JsonSchema;
 
 /// An arbitration protocol.

@@ -3,10 +3,8 @@
 use super::point::{Answer, Point};
 use crate::disk::session::Session;
 use qlog::Storage;
-use quorum_arbiter::lun::Lun;
-use quorum_arbiter::lun::internal::{READ_BYTES_MAX, TRANSFER_BYTES_MAX};
-use scsi::internal::admission::{Defect, PathFindings};
-use scsi::internal::unopened_paths;
+use quorum_arbiter::lun::{Lun, READ_BYTES_MAX, TRANSFER_BYTES_MAX};
+use scsi::procedures::admission::{Defect, PathFindings};
 use std::io;
 
 /// Returns whether all paths share their registrations. A sound single path has no such point.
@@ -19,7 +17,7 @@ pub(super) fn paths_point(session: &Session, found: &PathFindings) -> Option<Poi
     if let Some(path) = found.untested.first() {
         return Some(point(Answer::NotProven).because(path.to_string()));
     }
-    if let Some(remark) = unopened_paths(&session.disk).next() {
+    if let Some(remark) = session.disk.unopened_paths.first() {
         return Some(point(Answer::NotProven).because(remark));
     }
     (session.disk.paths.len() > 1).then(|| point(Answer::Passed))

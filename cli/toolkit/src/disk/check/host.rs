@@ -10,7 +10,7 @@ use crate::common::clock;
 use crate::common::exit::Failure;
 use crate::disk::session::{PathAttention, Session};
 use crate::disk::temporary_key;
-use quorum_protocol::arbitration::internal::choice::{AfterReset, refuses_abort};
+use quorum_protocol::arbitration::choice::{AfterReset, refuses_abort};
 use schemars::JsonSchema;
 use scsi::disk::AccessMethod;
 use scsi::reservation::{Answer, Attention, Key, ReservationType, ResetScope, Verb};

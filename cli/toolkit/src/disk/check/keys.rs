@@ -3,7 +3,7 @@
 use crate::common::exit::Failure;
 use crate::disk::session::Session;
 use crate::disk::temporary_key::{self, register_verb, unused_key};
-use scsi::internal::own::Attribution;
+use scsi::procedures::own::Attribution;
 use scsi::reservation::{Key, PersistentState, ReservationType, Verb};
 
 fn is_test_key(key: Key) -> bool {

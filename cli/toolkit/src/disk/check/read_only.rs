@@ -2,10 +2,10 @@
 
 use super::point::{Answer, Point};
 use crate::disk::session::Session;
-use quorum_arbiter::internal::exclusion::{WITNESS_ADVICE, is_known_to_ignore_reserve};
-use quorum_arbiter::internal::setup::WWID_CURE;
+use quorum_arbiter::disk::exclusion::{WITNESS_ADVICE, is_known_to_ignore_reserve};
+use quorum_arbiter::setup::WWID_CURE;
 use schemars::JsonSchema;
-use scsi::internal::admission::{Defect, arbitration_type, declared_defects};
+use scsi::procedures::admission::{Defect, arbitration_type, declared_defects};
 use scsi::reservation::{Capabilities, ReservationType, Support};
 use serde::Serialize;
 

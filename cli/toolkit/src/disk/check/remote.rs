@@ -6,15 +6,14 @@
 
 use super::host::{Description, Host, LocalHost, Request, Response};
 use super::second;
-use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
-use crate::common::ssh;
 use crate::common::words::quoted;
+use crate::common::{Context, ssh};
 use crate::disk::aptpl::Aptpl;
 use crate::disk::session::{DiskArg, Session};
 use crate::disk::{capacity, guard, list, opening};
-use quorum_arbiter::internal::setup::WWID_CURE;
-use scsi::disk::internal::has_name;
+use quorum_arbiter::setup::WWID_CURE;
+use scsi::disk::has_name;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};

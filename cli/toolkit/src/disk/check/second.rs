@@ -6,8 +6,8 @@ use crate::common::exit::{Exit, Failure};
 use crate::disk::aptpl::Aptpl;
 use crate::disk::session::{DiskArg, Session};
 use crate::disk::temporary_key::unused_key;
-use quorum_arbiter::internal::exclusion::SECOND_NAME_SUFFIX;
-use scsi::disk::internal::is_same_unit;
+use quorum_arbiter::disk::exclusion::SECOND_NAME_SUFFIX;
+use scsi::disk::is_same_unit;
 use scsi::reservation::NexusId;
 use scsi::wire::transport_id::TransportId;
 

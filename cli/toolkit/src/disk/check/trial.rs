@@ -15,10 +15,13 @@ use crate::common::exit::Failure;
 use crate::common::interrupt::Interrupts;
 use crate::disk::session::{PathAttention, Session};
 use crate::disk::temporary_key;
-use quorum_arbiter::internal::change_time;
-use quorum_protocol::arbitration::internal::choice::{self, Nexuses, TakeMethod};
-use scsi::disk::internal::NewPaths;
-use scsi::internal::admission::{Defect, PathFindings, find_blind_path, rejects_abort, test_paths};
+use quorum_arbiter::disk::change_time;
+use quorum_protocol::arbitration::choice;
+use quorum_protocol::arbitration::choice::{Nexuses, TakeMethod};
+use scsi::disk::NewPaths;
+use scsi::procedures::admission::{
+    Defect, PathFindings, find_blind_path, rejects_abort, test_paths,
+};
 use scsi::reservation::{
     AttentionKind, Capabilities, Key, PersistentState, Registration, ReservationType, Support, Verb,
 };

@@ -6,9 +6,8 @@
 mod privileges;
 pub(crate) mod reservations;
 
-use super::json;
 use super::session::DiskInfo;
-use super::view;
+use super::{json, view};
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::{
@@ -18,7 +17,7 @@ use nix::unistd::AccessFlags;
 use privileges::Privileges;
 use schemars::JsonSchema;
 use scsi::disk::{Identity, Usage};
-use scsi::internal::names::StableNames;
+use scsi::host::names::StableNames;
 use scsi::linux::{Listed, ListedKind, Roots};
 use scsi::reservation::ResetScope;
 use serde::Serialize;

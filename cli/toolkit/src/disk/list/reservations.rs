@@ -9,7 +9,7 @@ use crate::disk::condition::{self, Admission};
 use crate::disk::contents::{self, ContentSummary};
 use crate::disk::session::{DiskArg, DiskInfo, Reading, Session};
 use crate::disk::{json, parallel, view};
-use quorum_arbiter::internal::classify::{Contents, KeyFormat};
+use quorum_arbiter::disk::classify::{Contents, KeyFormat};
 use schemars::JsonSchema;
 use scsi::disk::{AccessMethod, Identity};
 use serde::Serialize;

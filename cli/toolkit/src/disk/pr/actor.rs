@@ -5,7 +5,7 @@ use crate::common::args::KeyArg;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
 use crate::disk::session::{Reading, Session};
-use scsi::internal::own::Attribution;
+use scsi::procedures::own::Attribution;
 use scsi::reservation::Key;
 
 /// A path of this host and the key that it has registered.

@@ -5,11 +5,10 @@
 use super::action::{Query, ReportAndExit};
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::{HEALTHY_STYLE, Report, WARNING_STYLE};
-use crate::disk::json;
 use crate::disk::session::{DiskInfo, Reading, Session};
-use crate::disk::view;
+use crate::disk::{json, view};
 use schemars::JsonSchema;
-use scsi::internal::own::Attribution;
+use scsi::procedures::own::Attribution;
 use scsi::reservation::{Key, NexusId};
 use scsi::wire::transport_id::TransportId;
 use serde::Serialize;

@@ -11,7 +11,7 @@ use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
 use crate::disk::session::{Reading, Session};
 use crate::disk::{contents, view};
-use scsi::internal::own::Attribution;
+use scsi::procedures::own::Attribution;
 use scsi::reservation::{Key, ReservationType, Verb};
 
 /// `qctl disk pr reserve`.

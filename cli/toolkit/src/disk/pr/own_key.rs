@@ -22,8 +22,9 @@ use crate::disk::condition::Condition;
 use crate::disk::session::{Reading, Session};
 use crate::disk::{guard, temporary_key, view};
 use scsi::disk::AccessMethod;
-use scsi::internal::own::{self, Attribution};
 use scsi::iscsi::initiator::{PORTALS_MAX, verbs_isid};
+use scsi::procedures::own;
+use scsi::procedures::own::Attribution;
 use scsi::reservation::{Key, NexusId, RegisterOptions, Registration, ReservationType, Verb};
 
 /// One preemption of this host's own key.

@@ -17,7 +17,7 @@ use crate::disk::condition::Condition;
 use crate::disk::plan::Consent;
 use crate::disk::session::{Reading, Session};
 use crate::disk::{guard, view};
-use scsi::internal::own::Attribution;
+use scsi::procedures::own::Attribution;
 use scsi::reservation::{Key, ReservationType, Verb};
 use std::str::FromStr;
 

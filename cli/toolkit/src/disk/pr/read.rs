@@ -7,7 +7,7 @@ use crate::disk::condition::{self, Admission};
 use crate::disk::contents::{self, ContentSummary};
 use crate::disk::session::{DiskInfo, PathAttention, Reading, Session};
 use crate::disk::{capabilities, json, view};
-use quorum_arbiter::internal::classify::Contents;
+use quorum_arbiter::disk::classify::Contents;
 use schemars::JsonSchema;
 use scsi::reservation::Capabilities;
 use serde::Serialize;

@@ -8,7 +8,8 @@ use crate::disk::aptpl::{self, Aptpl, AptplArgs};
 use crate::disk::change::{self, Change, Sender, Step};
 use crate::disk::condition::Condition;
 use crate::disk::session::{Reading, Session};
-use scsi::internal::own::{self, Attribution, UnknownRegistrant};
+use scsi::procedures::own;
+use scsi::procedures::own::{Attribution, UnknownRegistrant};
 use scsi::reservation::{Key, RegisterOptions, Support, Verb};
 use scsi::wire::transport_id::TransportId;
 

@@ -2,10 +2,9 @@
 //! `--own-key`, it touches only this host's working paths.
 
 use super::action::{Operation, PreparedChange};
-use super::actor;
 use super::audit::{self, Finding};
 use super::own_key::{self, OwnPreempt};
-use super::register;
+use super::{actor, register};
 use crate::common::args::KeyArg;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
@@ -14,7 +13,7 @@ use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
 use crate::disk::plan::Consent;
 use crate::disk::session::{Reading, Session};
-use scsi::internal::own::Attribution;
+use scsi::procedures::own::Attribution;
 use scsi::reservation::{Key, Verb};
 
 /// `qctl disk pr repair`.

@@ -11,7 +11,8 @@ use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
 use crate::disk::session::{Reading, Session};
 use crate::disk::view;
-use scsi::internal::own::{self, Attribution};
+use scsi::procedures::own;
+use scsi::procedures::own::Attribution;
 use scsi::reservation::{Key, Registration, Verb};
 
 /// `qctl disk pr unregister`.

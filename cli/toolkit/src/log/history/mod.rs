@@ -9,7 +9,7 @@ use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
 use crate::disk::opening;
 use qlog::inspect::{Item, dump};
-use qlog::internal::History;
+use qlog::maintenance::History;
 use qlog::storage::CheckedReads;
 use qlog::{Aligned, Lsn, OpenError, Storage};
 use quorum_arbiter::lun::Lun;
@@ -35,7 +35,7 @@ pub type DecodeChange = fn(&[u8]) -> Option<DecodedChange>;
 /// Reads who has owned the log at `path`, without disturbing its owner.
 pub fn read_terms(path: &Path, context: &Context) -> Result<History, Failure> {
     let (_, storage) = location::open(path, context)?;
-    qlog::internal::history(&storage).map_err(|error| failure::from_open(path, &error))
+    qlog::maintenance::history(&storage).map_err(|error| failure::from_open(path, &error))
 }
 
 /// `qctl log history`.
@@ -103,7 +103,7 @@ impl Args {
         };
         let changes = decode.map(read).transpose().map_err(failed)?;
         // The terms are read last, so that they cover all of the changes.
-        let history = qlog::internal::history(&storage).map_err(failed)?;
+        let history = qlog::maintenance::history(&storage).map_err(failed)?;
         Ok(Document::new(&place, history, changes))
     }
 

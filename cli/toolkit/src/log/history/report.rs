@@ -7,7 +7,7 @@ use crate::common::table::{Column, Table};
 use crate::disk::times::has_cluster_id;
 use crate::log::json::Place;
 use crate::log::location::Location;
-use qlog::internal::{Beginning, History, TERMS_MAX};
+use qlog::maintenance::{Beginning, History, TERMS_MAX};
 use qlog::{Epoch, Lsn};
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -2,7 +2,7 @@
 
 use super::report::format_time;
 use nix::sys::signal::Signal;
-use qlog::internal::{self, Beginning, End, Ending};
+use qlog::maintenance::{Beginning, End, Ending, Term as StoredTerm};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -48,7 +48,7 @@ pub(super) struct Term {
 
 impl Term {
     /// Describes `term`, which follows the terms in `earlier`.
-    pub(super) fn new(term: &internal::Term, earlier: &[internal::Term]) -> Self {
+    pub(super) fn new(term: &StoredTerm, earlier: &[StoredTerm]) -> Self {
         let (details, claimant) = (term.details, &term.claimant);
         let ending = details.end.map(|end| end.ending);
         let is_timed = |end: &End| end.ending != Ending::Interrupted;
@@ -108,16 +108,13 @@ impl Term {
 }
 
 /// Returns whether no unrecorded owner lies between the two terms.
-const fn follows(term: &internal::Term, last: &internal::Term) -> bool {
+const fn follows(term: &StoredTerm, last: &StoredTerm) -> bool {
     let epochs_between = term.first_epoch.0.saturating_sub(last.last_epoch.0);
     epochs_between == if last.details.was_salvaged { 2 } else { 1 }
 }
 
 /// Returns the last term before `term` that ran something, if all terms between them are known.
-fn previous_owner<'a>(
-    term: &'a internal::Term,
-    earlier: &'a [internal::Term],
-) -> Option<&'a internal::Term> {
+fn previous_owner<'a>(term: &'a StoredTerm, earlier: &'a [StoredTerm]) -> Option<&'a StoredTerm> {
     let (last, rest) = earlier.split_last().filter(|it| follows(term, it.0))?;
     if last.details.is_retime {
         previous_owner(last, rest)
@@ -126,7 +123,7 @@ fn previous_owner<'a>(
     }
 }
 
-fn cause(term: &internal::Term, last: Option<&internal::Term>) -> &'static str {
+fn cause(term: &StoredTerm, last: Option<&StoredTerm>) -> &'static str {
     let is_same_node = term.beginning == Beginning::Restart;
     match last.and_then(|it| it.details.end).map(|end| end.ending) {
         _ if term.details.is_retime => "retime",

@@ -1,7 +1,8 @@
 //! The system calls of a cluster node's watchdog keeper.
 
 use super::{has_magic_close, ioctl, ipmi};
-use crate::internal::memory::{self, Code};
+use crate::process::memory;
+use crate::process::memory::Code;
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd};
@@ -79,7 +80,7 @@ pub fn take_stored_descriptor() -> io::Result<Option<File>> {
 pub fn make_thread_punctual() -> Vec<String> {
     use crate::host::realtime::{lock_memory, make_thread_urgent};
     memory::lock(Code::All);
-    crate::internal::oom::protect();
+    crate::process::oom::protect();
     let denials = [lock_memory(), make_thread_urgent()]
         .into_iter()
         .filter_map(Result::err);

@@ -33,7 +33,7 @@ use super::message::KeeperOrder;
 use super::processes::Process;
 use super::spawned::{SpawnedChild, wait_for_exit};
 use crate::host::now;
-use crate::internal::threads;
+use crate::process::threads;
 use nix::sys::socket::{self, MsgFlags};
 use nix::unistd::Pid;
 use std::io::{self, Read};

@@ -4,7 +4,7 @@
 use super::table::{FileId, Table};
 use super::wake;
 use crate::host::now;
-use crate::internal::threads;
+use crate::process::threads;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::Arc;

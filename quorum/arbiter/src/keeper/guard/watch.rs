@@ -17,7 +17,7 @@ use super::table::{CgroupId, Record};
 use super::{launch, wake};
 use crate::host::now;
 use crate::host::realtime::make_thread_preferred;
-use crate::internal::{descriptors, memory, oom};
+use crate::process::{descriptors, memory, oom};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal, kill, killpg};
@@ -129,7 +129,7 @@ impl Watch {
 
     /// Returns whether the program has sent a wake-up, or has died since the last call.
     fn read_socket(&mut self) -> bool {
-        let mut has_news = false;
+        let mut has_update = false;
         while !self.is_orphaned {
             match (&self.shared.socket).read(&mut [0; 256]) {
                 Ok(1..) => {}
@@ -137,9 +137,9 @@ impl Watch {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Ok(0) | Err(_) => self.is_orphaned = true,
             }
-            has_news = true;
+            has_update = true;
         }
-        has_news
+        has_update
     }
 
     /// Returns whether the whole table could be read.

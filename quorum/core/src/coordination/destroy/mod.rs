@@ -27,7 +27,6 @@ const CONSENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A node's reply in either step.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Reply {
     /// In reply to `MayEnd`, the node has no objection. In reply to `End`, the node did nothing.
     Empty,
@@ -44,7 +43,6 @@ pub enum Reply {
 
 /// What the coordinator does next with a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Step {
     /// Respond with what a confirmed request would destroy.
     Preview,
@@ -58,7 +56,6 @@ pub enum Step {
 /// One node's state machine for destroying the cluster. It covers both the coordinator and
 /// participant roles.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Destroy {
     teardown: Option<Teardown>,
 }

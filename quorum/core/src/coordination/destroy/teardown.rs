@@ -31,7 +31,6 @@ enum Phase {
 
 /// The actions that are due. Carry them out in field order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Due {
     /// Reply to `End` with whether all disks were released cleanly.
     pub reply: Option<bool>,
@@ -43,7 +42,6 @@ pub struct Due {
 
 /// The state of a node that is leaving a destroyed cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Teardown {
     phase: Phase,
     is_coordinator: bool,

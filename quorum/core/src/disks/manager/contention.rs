@@ -20,7 +20,6 @@ const REFUSAL_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// An action for the driver to perform on a slot's arbiter. Steps are carried out in sequence.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Step {
     /// Open the disk and start an arbiter. On failure, call [`Contention::on_start_failed`].
     Start {
@@ -48,13 +47,13 @@ pub enum Step {
 /// A state transition of a slot. The driver reports it together with details from the arbiter.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SlotTransition {
-    /// Reported as [`News::Held`](super::News::Held).
+    /// Reported as [`ResourceUpdate::Held`](super::ResourceUpdate::Held).
     Held,
-    /// Reported as [`News::Owner`](super::News::Owner).
+    /// Reported as [`ResourceUpdate::Owner`](super::ResourceUpdate::Owner).
     Owner,
-    /// Reported as [`News::Ended`](super::News::Ended).
+    /// Reported as [`ResourceUpdate::Ended`](super::ResourceUpdate::Ended).
     Ended(Ended),
-    /// Reported as [`News::CannotContend`](super::News::CannotContend).
+    /// Reported as [`ResourceUpdate::CannotContend`](super::ResourceUpdate::CannotContend).
     CannotContend(String),
 }
 

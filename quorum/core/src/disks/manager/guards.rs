@@ -20,7 +20,7 @@ quorum_protocol::guards! {
     /// A new owner adopts the log with the highest epoch, not the longest one.
     HighestLogCounts,
     /// A node's replica applies nothing from the adopted log until the new epoch is durable.
-    CopyWaitsForTheEpoch,
+    ReplicaWaitsForTheEpoch,
     /// A log record is committed once a majority of the disks has stored it.
     DoneOnAMajority,
     /// A newly added disk receives the whole state before it receives any record.

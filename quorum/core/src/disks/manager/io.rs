@@ -21,7 +21,6 @@ impl Slot {
 
 /// An action for the driver. Outputs are carried out in sequence.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Output {
     /// An output of the node's state machine. Disk commands appear here too, but have already been
     /// handled.
@@ -57,7 +56,6 @@ pub enum Output {
 
 /// A reservation command from the quorum disk manager.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum ArbiterOrder {
     /// Starting with the next arbiter, do not take the disk without a [permit](Self::Permit).
     AskFirst,
@@ -116,7 +114,6 @@ impl InitialState {
 
 /// An operation on a claimed log.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum LogJob {
     /// Append these records. A driver may merge consecutive appends.
     Append(Vec<Record>),
@@ -151,7 +148,6 @@ pub struct LogState {
 
 /// The result of a claim or a job.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum LogUpdate {
     /// This node has claimed the log.
     Opened {
@@ -227,7 +223,6 @@ pub enum Ended {
 
 /// An event from a slot.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum SlotEvent {
     /// The result of searching for the disk.
     Found(Result<(), String>),
@@ -253,7 +248,6 @@ pub enum SlotEvent {
 
 /// An event to report to the operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Report {
     /// An arbiter event from the single disk, or from the first disk of a set.
     Event(Event),

@@ -6,10 +6,10 @@
 //!
 //! A successor's writes look like damage, so only the new round shows that a repair is in order.
 
-use super::super::internal::LogFault;
 use super::context::Context;
 use super::io::{LogJob, LogUpdate, Slot};
 use crate::Instant;
+use crate::disks::LogFault;
 use crate::membership::Role;
 use std::time::Duration;
 
@@ -54,7 +54,7 @@ impl LogHealth {
         if is_proved && cx.node.has_started_epoch() && cx.at() >= self.next_remedy_at {
             self.back_off(cx.at());
             self.found_at = None;
-            let replica = Box::new(cx.node.copy().database().clone());
+            let replica = Box::new(cx.node.replica().database().clone());
             cx.queue_log_job(slot, LogJob::Repair(replica));
         }
     }

@@ -34,7 +34,6 @@ mod write_test;
 pub use contention::{Contention, SlotTransition, Step};
 pub use context::OWNER;
 pub use giving_up::AGREEMENT_MAX;
-#[doc(hidden)]
 pub use guards::{Guard, Guards};
 pub use io::{
     ArbiterOrder, Ended, Hold, InitialState, LogClaim, LogJob, LogState, LogUpdate, Output, Report,
@@ -43,15 +42,13 @@ pub use io::{
 pub use last_set::LastSet;
 pub use term_log::{Replayed, TermLog};
 
-use super::internal::LogFault;
+use super::LogFault;
 use crate::Instant;
 use crate::node::{self, DiskOrder, Node, Now};
 use context::{Context, OutputQueue};
 use giving_up::PendingRecovery;
 use several::MultiDisk;
 use single::SingleDisk;
-
-crate::compat::aliases!(disks::manager);
 
 /// The quorum disk state that a service reads from its local files at startup. That disk is
 /// [`Slot::FIRST`].
@@ -103,7 +100,6 @@ impl DiskManager {
     }
 
     /// Replaces the guards. Used to test that disabling any guard is detected.
-    #[doc(hidden)]
     #[must_use]
     pub const fn with_guards(mut self, guards: Guards) -> Self {
         self.orders.guards = guards;
@@ -141,7 +137,7 @@ impl DiskManager {
     }
 
     /// Handles an event from a slot.
-    pub fn on_slot_event(&mut self, node: &mut Node, now: Now, slot: Slot, news: SlotEvent) {
+    pub fn on_slot_event(&mut self, node: &mut Node, now: Now, slot: Slot, update: SlotEvent) {
         // Process pending commands first, so that those from a finished period of ownership cannot
         // affect the next one.
         if node.has_outputs() {
@@ -149,8 +145,8 @@ impl DiskManager {
         }
         let cx = &mut Context::new(node, now, &mut self.orders);
         match &mut self.disks {
-            Disks::Single(single) => single.on_event(cx, slot, news),
-            Disks::Several(several) => several.on_event(cx, slot, news),
+            Disks::Single(single) => single.on_event(cx, slot, update),
+            Disks::Several(several) => several.on_event(cx, slot, update),
         }
         self.settle(node, now);
     }
@@ -226,15 +222,20 @@ impl DiskManager {
         }
     }
 
-    pub(super) fn has_lost_logs(&self, node: &Node) -> bool {
-        let applied = node.copy().position();
+    /// Returns whether `node` has found so many logs empty that no node can become the owner.
+    #[must_use]
+    pub fn has_lost_logs(&self, node: &Node) -> bool {
+        let applied = node.replica().position();
         match &self.disks {
             Disks::Single(single) => single.empty_at == Some(applied),
             Disks::Several(several) => several.has_lost_logs(applied),
         }
     }
 
-    pub(super) fn log_faults(&self, node: &Node, now: Instant) -> Vec<(Option<String>, LogFault)> {
+    /// Returns the faults that `node` has found in its logs, each with the WWID if it is one of a
+    /// set.
+    #[must_use]
+    pub fn log_faults(&self, node: &Node, now: Instant) -> Vec<(Option<String>, LogFault)> {
         match &self.disks {
             Disks::Single(single) => {
                 Vec::from_iter(single.log_fault(node, now).map(|fault| (None, fault)))

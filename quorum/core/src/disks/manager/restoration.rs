@@ -17,7 +17,7 @@ use super::io::LogClaim;
 use super::term_log::{CLAIMED_EPOCH_OBJECT, Replayed, parse_claimed_epoch};
 use crate::database::{Database, Transaction, TransactionPayload};
 use crate::ids::Epoch;
-use qlog::internal::{Replacement, SurveyedEnd, is_damage, survey};
+use qlog::maintenance::{Replacement, SurveyedEnd, is_damage, survey};
 use qlog::{Entry, Lsn, Note, OpenError, Recovered, Replay, Storage};
 
 /// The result of reading a log.

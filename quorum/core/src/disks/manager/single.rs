@@ -4,7 +4,6 @@
 //! [`Disks`] decides how to move to another single disk. This module connects it to the node and
 //! the slots.
 
-use super::super::internal::LogFault;
 use super::super::selection::{self, Disks, Input, NodeView};
 use super::context::{Context, Intent};
 use super::io::{
@@ -17,6 +16,7 @@ use super::write_test::WriteTest;
 use super::{LastSet, Start};
 use crate::Instant;
 use crate::database::Database;
+use crate::disks::LogFault;
 use crate::ids::{Mode, Position};
 use crate::membership::DiskStatusUpdate;
 use crate::node::{DiskOrder, LogOrder, Node};
@@ -151,9 +151,9 @@ impl SingleDisk {
     /// Returns the initial state for multi-disk mode if the cluster now has a set. A held disk
     /// stays held.
     pub(super) fn switch_to_set(&mut self, cx: &mut Context<'_>) -> Option<HandOver> {
-        let from_replica = || KnownSet::from_views(cx.node.views(), cx.node.copy().position());
+        let from_replica = || KnownSet::from_views(cx.node.views(), cx.node.replica().position());
         let remembered = self.remembered.take();
-        let remembered = remembered.filter(|set| !set.is_behind(cx.node.copy().database()));
+        let remembered = remembered.filter(|set| !set.is_behind(cx.node.replica().database()));
         let remembered = remembered.map(KnownSet::from);
         let known_set = self.set_in_log.take().or(remembered);
         let known_set = known_set.or_else(from_replica)?;
@@ -426,12 +426,12 @@ impl SingleDisk {
         // A disk without a world-wide name is assumed to be the current quorum disk.
         let wwid = self.wwid().or_else(came_to).unwrap_or_default();
         if log.position() == Position::START
-            && selection::has_had_an_owner(cx.node.copy().database())
+            && selection::has_had_an_owner(cx.node.replica().database())
         {
             let why = "the log on the quorum disk is empty. If no other node is running and the cluster \
                 has no other disk, run: qctl cluster recover";
             cx.report(Report::CannotContend(why.into()));
-            self.empty_at = Some(cx.node.copy().position());
+            self.empty_at = Some(cx.node.replica().position());
         }
         self.drive_selection(cx, Input::Opened { wwid, log, claims });
         if self.is_returning && !self.has_left(cx) {
@@ -452,7 +452,7 @@ impl SingleDisk {
         }
         let view = node_view(cx, self.without_disk);
         // A machine that ran without the quorum disk carries over the changes made in the meantime.
-        let replica = Some(view.copy).filter(|_| self.is_returning || self.without_disk);
+        let replica = Some(view.replica).filter(|_| self.is_returning || self.without_disk);
         let brought = self
             .mover
             .state_to_carry_over(&view)
@@ -494,8 +494,8 @@ impl SingleDisk {
             Way::StandInLine => cx.send_arbiter_order(self.slot, ArbiterOrder::StandInLine),
             Way::Contend => cx.send_arbiter_order(self.slot, ArbiterOrder::Contend),
             Way::Withdraw => self.withdraw(cx),
-            Way::TellHeld => self.report_held(cx),
-            Way::TellLost => self.end_term(cx, DiskStatusUpdate::Lost),
+            Way::ReportHeld => self.report_held(cx),
+            Way::ReportLost => self.end_term(cx, DiskStatusUpdate::Lost),
             Way::ClaimLog => self.claim_log(cx),
             Way::CloseLog => self.close_log(cx),
             Way::Open(log, claims) => cx.node.log_opened(cx.now, *log, claims),
@@ -671,7 +671,7 @@ fn node_view<'a>(cx: &'a Context<'_>, without_disk: bool) -> NodeView<'a> {
         at,
         role: cx.node.role(at),
         acts: cx.may_act(),
-        copy: cx.node.copy().database(),
+        replica: cx.node.replica().database(),
         cluster: if without_disk {
             &NO_OTHER_DISKS
         } else {

@@ -9,7 +9,7 @@ use super::term_log_index::TermLogIndex;
 use crate::database::{Database, Transaction};
 use crate::ids::{Epoch, Position};
 use crate::update::Record;
-use qlog::internal::{Damage, Part, Verdict, Verifier, is_mostly_records, repair};
+use qlog::maintenance::{Damage, Part, Verdict, Verifier, is_mostly_records, repair};
 use qlog::{Entry, Log, Lsn, OpenError, Recovered, Replay, Storage, WriteError};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -66,7 +66,9 @@ impl Replayed {
         })
     }
 
-    pub(crate) fn database(&self) -> Option<&Database> {
+    /// Returns the database in `log`, or `None` if a record is invalid.
+    #[must_use]
+    pub fn database(&self) -> Option<&Database> {
         self.error.is_none().then_some(&self.database)
     }
 
@@ -263,7 +265,7 @@ impl<S: Storage> TermLog<S> {
                 let _sent = self.log.park();
                 Ok(LogUpdate::MarkSent)
             }
-            LogJob::TestWrite => qlog::internal::test_write(&self.log)
+            LogJob::TestWrite => qlog::maintenance::test_write(&self.log)
                 .map(|()| LogUpdate::TestPassed)
                 .map_err(|why| why.to_string()),
             LogJob::Close => {
@@ -274,15 +276,14 @@ impl<S: Storage> TermLog<S> {
         vec![result.unwrap_or_else(|why| self.end(why))]
     }
 
-    pub(crate) const fn verification_due(&self) -> Duration {
+    /// Returns when [`verify`] is due, counted from the claim.
+    pub const fn verification_due(&self) -> Duration {
         self.verifier.due()
     }
 
-    pub(crate) fn verify(
-        &mut self,
-        is_hosted: bool,
-        clock: impl Fn() -> Duration,
-    ) -> Vec<LogUpdate> {
+    /// Reads back the next piece of the log, if one is due. `clock` returns the time since the
+    /// claim. A hosted log is kept short, because each pass crosses the network.
+    pub fn verify(&mut self, is_hosted: bool, clock: impl Fn() -> Duration) -> Vec<LogUpdate> {
         if is_hosted {
             self.verifier.skip_unused_blocks();
         }

@@ -44,7 +44,7 @@ impl<P: Copy> TermLogIndex<P> {
 
     /// Returns whether the transaction may be appended now.
     #[must_use]
-    pub fn may_append(&self, transaction: &Transaction) -> bool {
+    pub(crate) fn may_append(&self, transaction: &Transaction) -> bool {
         let position = transaction.position;
         !self.has_left && self.no_room_for.is_none_or(|first| first == position)
     }
@@ -58,7 +58,7 @@ impl<P: Copy> TermLogIndex<P> {
     }
 
     /// Records that the transaction did not fit.
-    pub fn record_no_room_for(&mut self, transaction: &Transaction) {
+    pub(crate) fn record_no_room_for(&mut self, transaction: &Transaction) {
         self.no_room_for = Some(transaction.position);
     }
 

@@ -31,14 +31,12 @@ pub use note::{Note, Stage};
 pub use progress::{Phase, Progress};
 
 use super::{Message, Node, Now, Output};
-use crate::Instant;
 use crate::ids::{Epoch, NodeNumber};
 use crate::level::Level;
 use crate::membership::{Lease, WRITE_BACK_DELAY};
-use crate::times::ClusterTimes;
-use crate::times::internal::Profile;
+use crate::times::{ClusterTimes, Profile};
 use crate::views::{ProfileChange, Views};
-use crate::wire;
+use crate::{Instant, wire};
 use note::Announcement;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! What a node stores and announces about a change of the profile.
 
 use crate::ids::NodeNumber;
-use crate::times::internal::Profile;
+use crate::times::Profile;
 use crate::views::ProfileChange;
 use minicbor::decode::Error;
 use minicbor::{Decode, Decoder, Encode, Encoder};

@@ -3,7 +3,7 @@
 use super::{Node, Stage};
 use crate::Instant;
 use crate::ids::NodeNumber;
-use crate::times::internal::Profile;
+use crate::times::Profile;
 use std::time::Duration;
 
 /// A change that restricts a node.

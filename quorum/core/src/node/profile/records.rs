@@ -1,13 +1,8 @@
 //! The two records with which an owner logs the beginning and the end of a change.
 
-use super::super::planning::next_position;
 use super::{Guard, Node, Now, expiry_wait};
 use crate::Instant;
-use crate::change::{Change, Verb};
-use crate::database::{Database, Effect};
-use crate::level::Level;
 use crate::membership::Role;
-use crate::placement::Facts;
 use crate::views::{Edit, ProfileChange};
 
 /// The author of the records.
@@ -53,7 +48,6 @@ impl Node {
             .change_ends_at()
             .is_some_and(|at| proved_at >= Some(at));
         let logs_beginning = self.obeys(Guard::BeginningIsLogged);
-        let node_limit = self.node_limit;
         let Some(ordering) = self.local_replica.ordering() else {
             return;
         };
@@ -73,17 +67,7 @@ impl Node {
         } else {
             return;
         };
-        let mut effects = edit.into_effects();
-        effects.extend(level_effects(newest, node_limit));
+        let effects = edit.into_effects();
         ordering.append_automatic_change(now.clock.wall_ms, AUTHOR, reason, effects);
     }
-}
-
-/// Returns the effects that shut out programs which would ignore the notes. A cluster without an
-/// owner cannot raise its level beforehand.
-fn level_effects(newest: &Database, node_limit: usize) -> Vec<Effect> {
-    let raise = Change::from(Verb::RaiseLevel { level: Level::SIX });
-    let position = next_position(newest);
-    let effects = raise.validate_against(newest, &Facts::default(), position, node_limit);
-    effects.unwrap_or_default()
 }

@@ -12,7 +12,6 @@ use std::collections::BTreeSet;
 
 /// One node's progress.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct TurnProgress {
     /// The node.
     pub node: String,
@@ -22,7 +21,7 @@ pub struct TurnProgress {
     pub detail: Option<String>,
 }
 
-impl Facts<'_> {
+impl Facts {
     /// Returns the nodes of the current or the last roll, in the order of their turns.
     #[must_use]
     pub fn roll_progress(&self, database: &Database, clock: Clock) -> Vec<TurnProgress> {
@@ -77,7 +76,6 @@ impl<'a> Coordinator<'a> {
 
 /// The predicted effects of the turns that are still to come.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct RollForecast {
     /// The lasting faults that hold up the roll unless they are accepted.
     pub faults: Vec<Fault>,
@@ -87,7 +85,6 @@ pub struct RollForecast {
 
 /// A group that leaves its node for the roll.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct RollMove {
     /// The group.
     pub group: String,
@@ -97,7 +94,7 @@ pub struct RollMove {
     pub to: Option<String>,
 }
 
-impl Facts<'_> {
+impl Facts {
     /// Predicts each remaining turn from the present placement.
     #[must_use]
     pub fn forecast_roll(&self, database: &Database, clock: Clock) -> RollForecast {
@@ -107,7 +104,7 @@ impl Facts<'_> {
 
 /// Returns the faults that an operator has to accept. The owner decides nothing else meanwhile, so
 /// a large cluster predicts only the next turns. Every turn is checked again before it begins.
-pub(crate) fn faults_to_accept(database: &Database, seen: &Facts<'_>, clock: Clock) -> Vec<Fault> {
+pub(crate) fn faults_to_accept(database: &Database, seen: &Facts, clock: Clock) -> Vec<Fault> {
     const GROUPS_TIMES_TURNS_MAX: usize = 16_384;
     let turns_max = GROUPS_TIMES_TURNS_MAX.div_ceil(database.views().groups.len().max(1));
     forecast_turns(database, seen, clock, turns_max).faults
@@ -115,7 +112,7 @@ pub(crate) fn faults_to_accept(database: &Database, seen: &Facts<'_>, clock: Clo
 
 fn forecast_turns(
     database: &Database,
-    seen: &Facts<'_>,
+    seen: &Facts,
     clock: Clock,
     turns_max: usize,
 ) -> RollForecast {

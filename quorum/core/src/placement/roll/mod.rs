@@ -41,7 +41,7 @@ pub(crate) struct RollAgenda<'a> {
 }
 
 /// Returns what the open roll adds to the planner's agenda. `seen` needs no groups.
-pub(crate) fn roll_agenda<'a>(database: &'a Database, seen: &Facts<'_>) -> Option<RollAgenda<'a>> {
+pub(crate) fn roll_agenda<'a>(database: &'a Database, seen: &Facts) -> Option<RollAgenda<'a>> {
     let views = database.views();
     let is_running = views.open_roll()?.halted.is_none();
     let board = Board::new(

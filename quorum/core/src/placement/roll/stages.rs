@@ -118,7 +118,8 @@ impl<'a> Coordinator<'a> {
         self.order(reason, |edit| {
             begin_stage(edit, node, stage, self.board.next);
             let seen = self.board.seen.nodes.get(&node.name);
-            if let (Stage::Run, Some(incarnation)) = (stage, seen.and_then(|seen| seen.life)) {
+            if let (Stage::Run, Some(incarnation)) = (stage, seen.and_then(|seen| seen.incarnation))
+            {
                 let incarnation = format!("{:016x}", incarnation.0);
                 edit.set(turn_key(node, "roll_incarnation"), incarnation);
             }
@@ -250,11 +251,11 @@ impl<'a> Coordinator<'a> {
         }
         let seen = self.board.seen;
         let lost = self.board.views.nodes.values().find(|other| {
-            let observed = seen.nodes.get(&other.name).and_then(|one| one.life);
+            let observed = seen.nodes.get(&other.name).and_then(|one| one.incarnation);
             let is_gone = observed.map_or(seen.is_certainly_stopped(&other.name), |_| {
-                observed != other.life
+                observed != other.incarnation
             });
-            is_gone && other.life.is_some() && !other.is_rolling() && !other.evicted
+            is_gone && other.incarnation.is_some() && !other.is_rolling() && !other.evicted
         })?;
         Some(format!(
             "{} went down while {} was rebooting",

@@ -17,7 +17,6 @@ use super::Remark;
 use super::restarts::Restarts;
 use super::{Order, Spec, State, Unit};
 use crate::Instant;
-use crate::compat::remarks::from_worker;
 use crate::guest;
 use crate::ids::Position;
 use crate::kinds::TypeFacts;
@@ -410,7 +409,7 @@ impl GroupRun {
     pub(super) fn remarks(&self) -> impl Iterator<Item = (String, Remark)> {
         self.resources.iter().filter_map(|(name, part)| {
             let text = part.status_text.as_ref()?;
-            let remark = from_worker(&self.group, &part.spec, &part.state, text);
+            let remark = Remark::from_worker(&self.group, &part.spec, &part.state, text);
             Some((name.clone(), remark))
         })
     }

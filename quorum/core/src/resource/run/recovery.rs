@@ -8,7 +8,7 @@
 //! | otherwise | | restarts up to its limit |
 //!
 //! The node passes in a [`Situation`] for each group that is arriving or recovering. Without one,
-//! as below protocol level 4, only the last row applies.
+//! only the last row applies.
 
 use super::{FailureCause, GroupRun, Resource, State};
 use crate::Instant;

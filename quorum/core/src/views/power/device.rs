@@ -50,7 +50,6 @@ const TUNING_WORDS: [&str; 14] = [
 
 /// A management controller or a switched socket, with the agent that operates it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct Device {
     /// The agent's name, such as `fence_redfish`.
     pub agent: String,
@@ -60,7 +59,6 @@ pub struct Device {
 
 /// One way to switch a node off.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct Method {
     /// The devices that must all be off, such as one socket for each power supply. Never empty.
     pub devices: Vec<Device>,
@@ -110,12 +108,6 @@ impl Device {
 
     pub(super) fn reports_suspended_as_off(&self) -> bool {
         AGENTS_WITH_SUSPENSION.contains(&self.agent.as_str())
-    }
-
-    /// Returns whether the device has a `delay`, which version 0.1.3 cannot parse.
-    pub(crate) fn is_delayed(&self) -> bool {
-        let mut options = self.parameters.iter();
-        options.any(|(name, value)| name.eq_ignore_ascii_case("delay") && value != "0")
     }
 
     /// Returns how long the agent itself waits for the power to change, or `None` if it never
@@ -253,7 +245,8 @@ impl Method {
 
     /// Returns an identifier that ignores tuning. It changes with the account, which may lack the
     /// right to switch.
-    pub(crate) fn id(&self) -> String {
+    #[must_use]
+    pub fn id(&self) -> String {
         let mut ids = Vec::from_iter(self.devices.iter().map(|one| one.without_tuning().id()));
         ids.sort();
         ids.concat()

@@ -12,7 +12,6 @@ use crate::ids::Position;
 
 /// A node's power devices and fencing state.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-#[non_exhaustive]
 pub struct Power {
     /// The alternative ways to switch the node off, in the order in which they are tried.
     pub methods: Vec<Method>,
@@ -57,7 +56,6 @@ pub enum Demand {
 
 /// The record that allows the owner to switch a node off, and denies that node a lease.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub struct FencingRequest {
     /// The log entry that opened the request.
     pub opened: Position,
@@ -145,7 +143,9 @@ impl Power {
         self.request.is_some_and(|open| open.confirmed.is_some())
     }
 
-    pub(crate) fn test_result(&self, method: &Method) -> TestResult {
+    /// Returns how far one of the node's methods has been tested.
+    #[must_use]
+    pub fn test_result(&self, method: &Method) -> TestResult {
         let is_in = |ids: &[String]| !ids.is_empty() && ids.contains(&method.id());
         if is_in(&self.failed) || !self.trusts_devices_of(method) {
             TestResult::Failed

@@ -76,7 +76,6 @@ pub struct Beat {
 
 /// An event from the heartbeat thread.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum BeatEvent {
     /// A datagram has come in.
     Received(Beat),
@@ -161,7 +160,6 @@ impl Beats {
 
     /// Like [`Self::start`], but accepts `known` from the first packet on. A peer that dials before
     /// [`Self::set_peers`] would otherwise be refused as if it had been evicted.
-    #[doc(hidden)]
     pub fn start_accepting(
         known: &Peers,
         identity: &Arc<Identity>,
@@ -298,12 +296,6 @@ impl Beats {
             desired_state.avoided = networks;
             changes
         });
-    }
-
-    /// Sets the heartbeat interval, from which the link timeout is derived.
-    pub fn set_heartbeat(&self, heartbeat: Duration) {
-        self.desired_state
-            .send_modify(|desired_state| desired_state.heartbeat = heartbeat);
     }
 
     /// Sends a datagram to a node on every network. Never blocks; a datagram that cannot be sent is

@@ -57,7 +57,6 @@ const HELLO: [u8; 1] = [1];
 
 /// An event from the records thread.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum RecordEvent {
     /// A message has arrived. A slow handler delays all senders.
     Received {
@@ -96,7 +95,6 @@ pub enum RecordEvent {
 
 /// Why a message was not accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum NotSent {
     /// The message exceeds the size limit.
     #[error("a message of {0} bytes exceeds the limit of {max}", max = Records::BYTES_MAX)]
@@ -147,7 +145,6 @@ impl Records {
     ///
     /// If `known` is a large cluster, the caller should call [`Self::redial`] at a peer's first
     /// heartbeat. The first dial waits up to 30 s for that, because it would only be replaced.
-    #[doc(hidden)]
     pub fn start_accepting(
         known: &Peers,
         identity: &Arc<Identity>,
@@ -240,13 +237,11 @@ impl Records {
     }
 
     /// Sets the nodes whose idle connections are probed every few seconds even in a large cluster.
-    #[doc(hidden)]
     pub fn watch(&self, nodes: BTreeSet<NodeNumber>) {
         self.watched.send_replace(nodes);
     }
 
     /// Sets the nodes whose dials do not wait for those of other nodes in a large cluster.
-    #[doc(hidden)]
     pub fn set_urgent(&self, nodes: BTreeSet<NodeNumber>) {
         self.context
             .dials
@@ -263,7 +258,6 @@ impl Records {
     }
 
     /// Like [`Self::send`], for a message that may have other recipients too.
-    #[doc(hidden)]
     pub fn send_payload(&self, to: NodeNumber, payload: Payload) -> Result<(), NotSent> {
         if payload.len() > Self::BYTES_MAX {
             return Err(NotSent::TooLong(payload.len()));

@@ -1,8 +1,8 @@
 //! What a [`Control`](super::Control) receives, and what it asks its driver to do.
 
-use super::super::internal::PathReport;
 use super::super::{CommandId, Event, Input, KeyMarks, NodeNumber, PathId};
 use crate::Instant;
+use crate::arbitration::PathReport;
 use scsi::reservation::{Exchange, Verb};
 use std::time::Duration;
 
@@ -122,7 +122,7 @@ impl LogQuery {
 /// An instruction to the driver, which carries it out before it asks for the next.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Order {
-    /// Store the machine's [lineage](super::super::internal::lineage), if it has changed.
+    /// Store the machine's [lineage](super::super::Arbitration::lineage), if it has changed.
     StoreLineage,
     /// Let the log write on these paths. `None` means that the disk is not held.
     SetWritablePaths(Option<Vec<PathId>>),

@@ -17,7 +17,7 @@
 use super::super::{CommandId, Input, PathId};
 use super::Order;
 use crate::Instant;
-use scsi::internal::transient::{Transient, Tries, outcome_of};
+use scsi::procedures::transient::{Transient, Tries, outcome_of};
 use scsi::reservation::{Answer, Attention, Exchange, Uncertainty, Unsent, Verb};
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -35,12 +35,10 @@ mod tests;
 pub use io::{LogQuery, Message, Order, Request, Step};
 pub use term_state::{Extension, TermState, Terms, WriteAccess};
 
-use super::internal::{
-    InternalGuard, PathReport, Setup, add_path, can_outlast_pause, end_term, report_path,
-    timed_change, writable_paths,
-};
 use super::rehearsal::{ChangeEvidence, ChangeTimer};
-use super::{Arbitration, Event, Input, Output, PathId, Stage, Status, Stopped};
+use super::{
+    Arbitration, Event, Guard, Input, Output, PathId, PathReport, Setup, Stage, Status, Stopped,
+};
 use crate::times::Times;
 use crate::{Instant, Machine as _};
 use lane::{Lane, Queues, Returned};
@@ -99,7 +97,7 @@ impl Control {
         let mut control = Self {
             times: setup.config.times,
             outlasts_pauses: setup.outlasts_pauses,
-            repeats_transitions: setup.guards.stands(InternalGuard::TransitionIsRepeated),
+            repeats_transitions: setup.config.guards.stands(Guard::TransitionIsRepeated),
             lanes: (0..setup.config.paths).map(PathId).map(Lane::new).collect(),
             changes: ChangeTimer::new(
                 setup.config.mode,
@@ -263,13 +261,13 @@ impl Control {
                     self.queues.orders.push_back(Order::DisarmWatchdog);
                 }
             }
-            Step::Path(path, report) => report_path(machine, now, path, report),
+            Step::Path(path, report) => machine.report_path(now, path, report),
             Step::AddPath => {
                 let id = u16::try_from(self.lanes.len()).expect("the driver limits the paths");
                 self.lanes.push(Lane::new(PathId(id)));
-                add_path(machine, now);
+                machine.add_path(now);
             }
-            Step::EndTerm => end_term(machine, now),
+            Step::EndTerm => machine.end_term(now),
             Step::DiskWasReset => machine.disk_was_reset(now),
             Step::AllowContending => machine.allow_contending(now),
             Step::Permit => machine.permit(now),
@@ -278,7 +276,7 @@ impl Control {
         // This precedes the outputs, because the log is claimed as soon as `Held` is reported.
         if self.inbox.path_updates.is_empty() {
             let holds = matches!(machine.stage(), Stage::Held | Stage::Owner);
-            let paths = holds.then(|| writable_paths(machine));
+            let paths = holds.then(|| machine.writable_paths());
             self.queues.orders.push_back(Order::SetWritablePaths(paths));
         }
         self.outputs.extend(machine.drain());
@@ -343,7 +341,7 @@ impl Control {
                 bound,
             } => {
                 self.changes.on_sent(path, id, &verb);
-                if timed_change(machine) == Some(id) {
+                if machine.timed_change() == Some(id) {
                     self.changes.on_rehearsal_sent(now, id);
                 }
                 let lane = &mut self.lanes[usize::from(path.0)];
@@ -484,7 +482,7 @@ fn follow_machine(term: &mut TermState, machine: &Arbitration) {
     match machine.status() {
         Status::Held | Status::Owner => {
             term.is_retaking = false;
-            term.can_outlast_pause = can_outlast_pause(machine);
+            term.can_outlast_pause = machine.can_outlast_pause();
             term.succession = machine.succession().unwrap_or(term.succession);
         }
         Status::Retaking => term.is_retaking = true,

@@ -38,7 +38,7 @@ struct Bench {
 impl Bench {
     fn new() -> Self {
         let config = Config::new(Mode::Spc2, "bench", NodeNumber(1), TIMES);
-        let (control, machine) = Control::new(Setup::released(config));
+        let (control, machine) = Control::new(Setup::plain(config));
         let mut bench = Self {
             control,
             machine,

@@ -471,7 +471,7 @@ impl Persistent {
         let parked = mark.is_some_and(|mark| holder == Some(mark.holder) || !names_holder);
         challenge.parked_at = parked.then_some(self.dispatch.now);
         if parked && !self.register_only {
-            if challenge.mark_follows_state || !self.shortens_hand_over {
+            if challenge.mark_follows_state {
                 self.take_disk();
             } else {
                 challenge.stage = Stage::Looking;
@@ -508,7 +508,7 @@ impl Persistent {
 
     /// Handles a hint that the disk was handed over, or is about to be.
     pub(super) fn on_hand_over_hint(&mut self) {
-        let prepares = self.shortens_hand_over && self.dispatch.config.policy.wait;
+        let prepares = self.dispatch.config.policy.wait;
         let now = self.dispatch.now;
         let has_log = self.dispatch.config.policy.has_log;
         match &mut self.phase {

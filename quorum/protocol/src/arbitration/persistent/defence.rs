@@ -42,7 +42,6 @@
 //! keep-alives.
 
 use super::super::guards::Guard;
-use super::super::internal::InternalGuard;
 use super::super::term::{Term, is_stale};
 use super::super::{CommandId, PathId};
 use super::lost_writes::PathFence;
@@ -419,7 +418,7 @@ impl Persistent {
     /// Lets a failed round start over if no other comes before the proof expires. Its read must
     /// have taken a while, or a disk that fails at once would be asked without a pause.
     fn repeat_last_round(&mut self, sent_at: Instant) {
-        let repeats = self.stands(InternalGuard::LastRoundIsRepeated);
+        let repeats = self.stands(Guard::LastRoundIsRepeated);
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };

@@ -39,7 +39,6 @@
 
 use super::super::choice::TakeMethod;
 use super::super::guards::Guard;
-use super::super::internal::InternalGuard;
 use super::super::term::Term;
 use super::successor::SuccessorWait;
 use super::withdrawal::Announcement;
@@ -288,7 +287,7 @@ impl Persistent {
     }
 
     fn must_stay_closed(&self) -> bool {
-        self.closure == Closure::Needed && self.stands(InternalGuard::DiskStaysClosed)
+        self.closure == Closure::Needed && self.stands(Guard::DiskStaysClosed)
     }
 
     /// Returns whether an unanswered PREEMPT may still make this node the holder, or whether it

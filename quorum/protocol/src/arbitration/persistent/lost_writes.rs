@@ -18,13 +18,13 @@
 //! * Paths cannot fence each other if one registration admits both, as on NVMe or within one portal
 //!   group of LIO. The log then waits.
 
-use super::super::internal::PathReport;
 use super::verdict::{Verdict, count_registrations, evaluate};
 use super::{
     Answer, CommandId, Event, Instant, PathId, Persistent, PersistentState, Phase, Reply,
     ReservationType, Verb,
 };
-use scsi::internal::is_rejected_request;
+use crate::arbitration::PathReport;
+use scsi::procedures::is_rejected_request;
 use scsi::reservation::{Key, NexusId, ResetScope};
 use scsi::wire::transport_id::TransportId;
 use std::collections::BTreeSet;

@@ -22,7 +22,7 @@
 //! * [`challenge`] notes the holder, waits, checks and takes;
 //! * [`win`] turns a take into a term;
 //! * [`defence`] runs the rounds;
-//! * [`timed_change`] times a reservation change between two rounds;
+//! * [`Arbitration::timed_change`] times a reservation change between two rounds;
 //! * [`new_nexus`] ends the term of a host that has moved to another nexus;
 //! * [`lost_writes`] fences a path of this node;
 //! * [`pause`] lets a term outlast a pause of the disk, if its key cannot return ([`returning_key`]);
@@ -75,12 +75,11 @@ pub use successor::is_mark_for;
 
 use super::choice::{Nexuses, reservation_type};
 use super::dispatch::{CommandSequence, Dispatch, NORMALIZED_NOW, failure_text, normalize_instant};
-use super::guards::Guard;
-use super::internal::{InternalGuard, InternalGuards, PathTraits, Setup};
 use super::keys::{KeyOwner, KeyParts, Serials};
 use super::term::Term;
 use super::{
-    CommandId, Event, Guards, Input, Output, PathId, Refused, Stage, Status, Stopped, Succession,
+    CommandId, Event, Guard, Guards, Input, Output, PathId, PathTraits, Refused, Setup, Stage,
+    Status, Stopped, Succession,
 };
 use crate::Instant;
 use crate::ids::NodeNumber;
@@ -147,8 +146,6 @@ pub(crate) struct Persistent {
     quick_retries: u32,
     /// Whether a hint of a hand-over has made this node register again since the last probe.
     registered_on_hint: bool,
-    /// False only in simulations, for a node that stands for version 0.1.3.
-    shortens_hand_over: bool,
     /// The other challengers' keys at the last probe: see [`crowd`].
     rivals: BTreeSet<Key>,
     /// The times of the last three removals of foreign registrations.
@@ -175,7 +172,6 @@ pub(crate) struct Persistent {
     unanswered_take: Option<(Key, Key)>,
     /// Whether an owner should time a reservation change.
     is_change_due: bool,
-    guards: InternalGuards,
 }
 
 /// The machine's current phase.
@@ -216,9 +212,7 @@ impl Persistent {
             keeps_disk_closed,
             announces_withdrawal,
             former_keys,
-            shortens_hand_over,
             rehearses_changes: _,
-            guards,
         } = setup;
         assert!(config.paths > 0, "an arbiter needs a path");
         let mut machine = Self {
@@ -245,7 +239,6 @@ impl Persistent {
             needs_permit: asks_first,
             quick_retries: 0,
             registered_on_hint: false,
-            shortens_hand_over,
             rivals: BTreeSet::new(),
             foreign_removed: VecDeque::new(),
             path_up_at: None,
@@ -261,7 +254,6 @@ impl Persistent {
             former_keys,
             unanswered_take: None,
             is_change_due: false,
-            guards,
         };
         if let Some(marks) = marks {
             machine.set_marks(marks);
@@ -443,8 +435,8 @@ impl Persistent {
         reservation_type(&self.capabilities, nexuses)
     }
 
-    fn stands(&self, guard: InternalGuard) -> bool {
-        self.guards.stands(guard)
+    fn stands(&self, guard: Guard) -> bool {
+        self.dispatch.config.guards.stands(guard)
     }
 
     fn owner_of(&self, key: Key) -> KeyOwner {

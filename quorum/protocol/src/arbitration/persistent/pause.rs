@@ -16,12 +16,12 @@
 //!   [witness](super::returning_key), and resumes only if that has the key after the clean round.
 //! * A challenger's deferral only lengthens its wait, so safety does not depend on it.
 
-use super::super::internal::InternalGuard as Guard;
 use super::returning_key::ReturningKey;
 use super::{
     Answer, Instant, Key, KeyOwner, PathId, Persistent, Phase, Reservation, Stopped, failure_text,
     normalize_instant,
 };
+use crate::arbitration::Guard;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -29,7 +29,7 @@ use super::{
     Answer, Event, Instant, Key, KeyOwner, PathId, Persistent, PersistentState, Phase, Refused,
     Reservation, Support, Unsent, Verb,
 };
-use scsi::internal::is_rejected_request;
+use scsi::procedures::is_rejected_request;
 use scsi::reservation::AttentionKind;
 use std::collections::BTreeSet;
 

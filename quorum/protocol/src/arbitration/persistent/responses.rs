@@ -5,7 +5,7 @@ use super::super::choice::SENSE_KEY_NOT_READY;
 use super::leave::AfterLeaving;
 use super::win::tests_abort;
 use super::{CommandId, Event, Instant, PathId, Persistent, Phase, Refused, failure_text};
-use scsi::internal::transient::sense_of;
+use scsi::procedures::transient::sense_of;
 use scsi::reservation::{
     Answer, Attention, AttentionKind, Capabilities, Exchange, PersistentState, Reply, Unsent, Verb,
 };

@@ -10,9 +10,9 @@
 //! Invariant: a path is a witness only if the disk has listed its registration separately from
 //! those of all paths on which the key may return. Some disks keep one for several paths.
 
-use super::super::internal::InternalGuard;
 use super::verdict::count_registrations;
 use super::{Answer, Key, PathId, Persistent, PersistentState, Phase, Reply, Verb};
+use crate::arbitration::Guard;
 use std::collections::BTreeSet;
 
 /// What is known about the ways in which a key could return.
@@ -82,7 +82,7 @@ impl Persistent {
     pub(super) fn witnesses(&self, key: Key, joining: Option<PathId>) -> Vec<PathId> {
         let returning = self.returning_paths(key, joining);
         let mut paths = self.paths.registered_with(key);
-        if returning.is_empty() || !self.stands(InternalGuard::KeyCannotReturn) {
+        if returning.is_empty() || !self.stands(Guard::KeyCannotReturn) {
             return paths;
         }
         let can = &self.capabilities;
@@ -94,7 +94,7 @@ impl Persistent {
             || can.registers_several
             || self.has_confusable_paths
             || !returning.iter().all(is_separate);
-        let may_vouch = !may_share && self.stands(InternalGuard::ProtectionReturns);
+        let may_vouch = !may_share && self.stands(Guard::ProtectionReturns);
         paths.retain(|path| may_vouch && is_separate(path) && !returning.contains(path));
         paths
     }

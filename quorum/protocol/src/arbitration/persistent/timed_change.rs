@@ -11,9 +11,9 @@
 //! * It is not sent if the key may be on hidden paths. If one of those fails, `libmpathpersist` and
 //!   the kernel's multipath unregister the others, which drops the reservation.
 
-use super::super::internal::PathReport;
 use super::super::rehearsal::Hindrance;
 use super::{Answer, CommandId, Key, PathId, Persistent, Phase, Support};
+use crate::arbitration::PathReport;
 
 impl Persistent {
     /// Sets whether the next clean round should be followed by a change.

@@ -165,7 +165,7 @@ impl Persistent {
     /// Returns the generation after a PREEMPT of the holder, if by the last state that leaves `key`
     /// alone and a LUN reset is the next step.
     pub(super) fn generation_if_alone(&self, key: Key) -> Option<u32> {
-        let seen = self.seen.as_ref().filter(|_| self.shortens_hand_over)?;
+        let seen = self.seen.as_ref()?;
         let parties = [key, seen.reservation?.key?];
         let is_alone = seen
             .registrations

@@ -27,8 +27,7 @@
 mod tests;
 
 use super::{ClusterTag, Event, KeyParts, Mode, NodeNumber};
-use crate::times::Times;
-use crate::times::internal::Profile;
+use crate::times::{Profile, Times};
 use scsi::reservation::{Key, PersistentState};
 
 /// The number of stages after which a run gives up. An undisturbed one needs at most three.
@@ -93,7 +92,7 @@ pub struct Stage {
     pub task: Task,
     /// The times under which it contends.
     pub times: Times,
-    /// See [`Setup::former_keys`](super::internal::Setup::former_keys).
+    /// See [`Setup::former_keys`](super::Setup::former_keys).
     pub former_keys: Vec<Key>,
     /// The label that the stage was planned for.
     label: Option<Times>,

@@ -1,7 +1,7 @@
 //! The plans for each state in which a run can find a disk. The simulator plays whole runs.
 
 use super::*;
-use crate::times::internal::Choice;
+use crate::times::Choice;
 use scsi::reservation::{Registration, Reservation, ReservationType};
 use std::time::Duration;
 

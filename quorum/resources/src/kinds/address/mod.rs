@@ -39,7 +39,6 @@ mod neighbours;
 mod netlink;
 mod network;
 pub mod on_host;
-#[doc(hidden)]
 pub mod references;
 
 pub(super) use declaration::DECLARATION;

@@ -2,7 +2,7 @@
 //! node. Nothing tells a host that another one has grown or partitioned a disk.
 
 use crate::kinds::{Outcome, Trouble};
-use quorum_core::resource::internal::Traits;
+use quorum_core::data_disks::Traits;
 use quorum_host::stack::Block;
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Checks that a host leaves a group's volumes alone. This reads its settings, and never a data disk.
 
 use super::md::arrays;
-use quorum_core::resource::internal::Source;
+use quorum_core::data_disks::Source;
 use quorum_host::stack::entries;
 use serde::{Deserialize, Serialize};
 use std::fs::File;

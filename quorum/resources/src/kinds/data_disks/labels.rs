@@ -3,7 +3,7 @@
 use super::scan::Devices;
 use super::stack::block_of;
 use super::{Members, names, run};
-use quorum_core::resource::internal::{Disk, Source};
+use quorum_core::data_disks::{Disk, Source};
 use quorum_host::stack::Block;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,8 +3,8 @@
 
 use super::{md, run, zfs};
 use crate::kinds::{Outcome, Trouble};
-use quorum_arbiter::internal::advice::unmount_caution;
-use quorum_core::resource::internal::Source;
+use quorum_arbiter::text::advice::unmount_caution;
+use quorum_core::data_disks::Source;
 use quorum_host::stack::Block;
 
 /// Removes the mappings of `sources`, from the top down.

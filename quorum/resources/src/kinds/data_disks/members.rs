@@ -4,9 +4,7 @@ use super::scan::is_readable;
 use super::{GroupFence, btrfs, geometry, is_unused, labels, luks, md, name_warning, zfs};
 use crate::kinds::vm::Machine;
 use crate::kinds::{Place, Trouble, volume_group};
-use quorum_core::resource::internal::{
-    Disk, Mismatch, Record, Resolution, Source, Traits, records_of,
-};
+use quorum_core::data_disks::{Disk, Mismatch, Record, Resolution, Source, Traits, records_of};
 use quorum_core::views::Views;
 use quorum_host::btrfs::mounted_with;
 use quorum_host::mounts::Table;

@@ -49,7 +49,7 @@ pub use store::Store;
 
 use super::Trouble;
 use super::standby::tool;
-use quorum_arbiter::internal::threads::map_concurrently;
+use quorum_arbiter::process::threads::map_concurrently;
 
 /// Maximum number of disks that are handled at once.
 const THREADS_MAX: usize = 64;

@@ -1,7 +1,7 @@
 //! Recognises the names of devices that can mean another disk on another node.
 
 use super::luks;
-use scsi::internal::names::StableNames;
+use scsi::host::names::StableNames;
 use std::collections::BTreeMap;
 use std::path::Path;
 

@@ -7,12 +7,9 @@ use super::{Phase, Store, failed_maps, foreign_use, geometry, labels, members};
 use crate::kinds::filesystem::rehearsal::require_driver;
 use crate::kinds::rehearsal::{Finding, Rehearsal, require_tool};
 use crate::kinds::{Outcome, volume_group};
-use quorum_arbiter::internal::advice::unmount_caution;
-use quorum_core::resource::internal::{
-    Disk, Mismatch, Source, has_private_disks, records_of, sources_of,
-};
-use scsi::disk::Options;
-use scsi::disk::internal::foreign_paths;
+use quorum_arbiter::text::advice::unmount_caution;
+use quorum_core::data_disks::{Disk, Mismatch, Source, has_private_disks, records_of, sources_of};
+use scsi::disk::{Options, foreign_paths};
 
 pub(in crate::kinds) fn rehearse(of: &Rehearsal<'_>, source: &Source) -> Result<(), Finding> {
     let host = check_tools(of, source).and_then(|()| check_kernel(of, source));
@@ -112,7 +109,7 @@ fn check_device(of: &Rehearsal<'_>, disk: &Disk) -> Result<(), Finding> {
     let opened = opened.map_err(|why| Finding::Doubt(why.to_string()))?;
     let Disk { name, wwid, .. } = disk;
     if let Some(other) = &opened.identity.wwid
-        && !scsi::disk::internal::has_name(&opened.identity, wwid)
+        && !scsi::disk::has_name(&opened.identity, wwid)
     {
         return Err(Finding::WrongDisk(format!(
             "{name} is now the disk {other} instead of {wwid}; correct the LUN mapping"

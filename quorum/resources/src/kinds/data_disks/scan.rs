@@ -5,7 +5,7 @@ use super::multipath::{failed_maps, is_cut_off};
 use super::run;
 use super::stack::block_of;
 use crate::kinds::Trouble;
-use quorum_core::resource::internal::Disk;
+use quorum_core::data_disks::Disk;
 use quorum_host::stack::Block;
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,6 +1,6 @@
 //! Finds a group's disks in the kernel's stack of block devices.
 
-use quorum_core::resource::internal::Disk;
+use quorum_core::data_disks::Disk;
 use quorum_host::mounts::Table;
 use quorum_host::stack::Block;
 use std::fs;

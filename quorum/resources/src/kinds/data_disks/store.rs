@@ -2,11 +2,11 @@
 
 use crate::kinds::{Outcome, Place, Trouble};
 use quorum_arbiter::host::confined_runtime_dir;
+use quorum_core::data_disks::Holdings;
 use quorum_core::resource::Unit;
-use quorum_core::resource::internal::Holdings;
 use quorum_host::multipath::UnqueuedMaps;
 use quorum_host::stack::entries;
-use scsi::internal::files::{create_dirs, write_public};
+use scsi::host::files::{create_dirs, write_public};
 use std::fs::{read, remove_file, rename};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;

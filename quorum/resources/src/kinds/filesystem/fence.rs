@@ -26,12 +26,10 @@ use super::super::{Outcome, Trouble};
 use super::key::{Assignment, Relation};
 use super::opened::{OpenDisk, cannot_fence_error, describe_answer};
 use quorum_host::stack::Block;
-use scsi::disk::internal::foreign_paths;
-use scsi::disk::internal::has_name;
-use scsi::disk::{Path, UsageKind};
-use scsi::internal::admission::{self, Defect, UntestedPath};
-use scsi::internal::busy;
-use scsi::internal::fence::{FenceError, Fencing, reset_unit};
+use scsi::disk::{Path, UsageKind, foreign_paths, has_name};
+use scsi::procedures::admission::{Defect, UntestedPath};
+use scsi::procedures::fence::{FenceError, Fencing, reset_unit};
+use scsi::procedures::{admission, busy};
 use scsi::reservation::{
     Answer, Key, PersistentState, RegisterOptions, Reservation, ReservationType, Support, Unsent,
     Verb,

@@ -2,8 +2,8 @@
 
 use super::super::Trouble;
 use nix::sys::memfd::{MFdFlags, memfd_create};
-use quorum_arbiter::internal::children::wait_watched;
 use quorum_arbiter::keeper::SpawnedChild;
+use quorum_arbiter::process::children::wait_watched;
 use quorum_host::content;
 use quorum_host::driver::{self, Driver};
 use std::fs::File;

@@ -12,7 +12,7 @@
 //! durable before it runs. Arbiters use a different magic in their keys, so groups and arbiters
 //! never take each other's disks.
 
-use quorum_arbiter::internal::classify::DATA_DISK_MAGIC;
+use quorum_arbiter::disk::classify::DATA_DISK_MAGIC;
 use quorum_core::arbitration::KeyParts;
 use quorum_core::ids::Position;
 use scsi::reservation::{Key, PersistentState, Registration};

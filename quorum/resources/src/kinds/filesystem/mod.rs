@@ -6,7 +6,7 @@
 //!   clear:  the same, but kill processes that block the unmount
 //! ```
 //!
-//! From level 4 on, the service takes and releases the disks, and this resource only checks them.
+//! The service takes and releases the disks, and this resource only checks them.
 //!
 //! | file | purpose |
 //! |---|---|
@@ -57,8 +57,9 @@ use managed::ManagedMounts;
 use mount::State;
 use quorum_disk::QuorumDisk;
 use quorum_host::mounts::{Mount, Table};
-use scsi::disk::internal::foreign_paths;
-use scsi::internal::lock_file::{self, Sharing};
+use scsi::disk::foreign_paths;
+use scsi::host::lock_file;
+use scsi::host::lock_file::Sharing;
 use settings::{Location, Settings};
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;

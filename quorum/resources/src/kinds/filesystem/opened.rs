@@ -2,7 +2,7 @@
 
 use super::super::Trouble;
 use scsi::disk::{Disk, OpenError, Options, Path};
-use scsi::internal::busy;
+use scsi::procedures::busy;
 use scsi::reservation::{
     Answer, Capabilities, Key, NexusId, PersistentState, Refusal, RegisterOptions, Reply, Support,
     Uncertainty, Verb,

@@ -5,8 +5,8 @@ use super::{FileSystem, Settings, TYPE, lock_device};
 use crate::kinds::data_disks::stack::block_of;
 use crate::kinds::data_disks::store::holdings_at;
 use crate::kinds::{Kind, Outcome, Place, Trouble};
-use quorum_arbiter::internal::advice::unmount_caution;
-use quorum_core::resource::internal::Source;
+use quorum_arbiter::text::advice::unmount_caution;
+use quorum_core::data_disks::Source;
 use quorum_host::stack::Block;
 use std::collections::BTreeSet;
 

@@ -7,7 +7,7 @@ use super::opened::{OpenDisk, may_be_same_port};
 use quorum_arbiter::block::partitions;
 use quorum_arbiter::host::node_files::Places;
 use scsi::disk::Path as Nexus;
-use scsi::internal::write_probe::{SessionMatch, match_session};
+use scsi::procedures::write_probe::{SessionMatch, match_session};
 use scsi::reservation::PersistentState;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -51,7 +51,7 @@ impl QuorumDisk {
 
     /// Checks that this node knows the partition, or has the tool with which a start adds it.
     pub(super) fn require_partition_tool(&self) -> Outcome {
-        let tool = quorum_arbiter::internal::partition_tool::needed_for(Path::new(&self.name));
+        let tool = quorum_arbiter::host::partition_tool::needed_for(Path::new(&self.name));
         tool.map_or(Ok(()), crate::kinds::rehearsal::require_tool)
     }
 

@@ -5,7 +5,7 @@ use super::settings::Location;
 use super::{COMMAND_TIMEOUT, FileSystem, mount};
 use crate::kinds::rehearsal::{Rehearsal, require_tool};
 use crate::kinds::{Outcome, Trouble};
-use quorum_arbiter::internal::advice::unmount_caution;
+use quorum_arbiter::text::advice::unmount_caution;
 use quorum_host::driver::Driver;
 
 pub(super) fn rehearse(of: &Rehearsal<'_>) -> Outcome {

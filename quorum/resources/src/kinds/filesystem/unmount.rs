@@ -29,7 +29,7 @@ use nix::mount::{MntFlags, MsFlags, mount as mount_as, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::signal::{Signal, kill};
 use quorum_arbiter::host::now;
-use quorum_arbiter::internal::threads;
+use quorum_arbiter::process::threads;
 use quorum_host::in_use::{self, describe_process, pids};
 use quorum_host::mounts::{Mount, Table, other_namespaces};
 use quorum_host::pinned::{pin_mount_point, unmount_at};

@@ -17,7 +17,7 @@ use crate::kinds::standby::{
     shared_directory,
 };
 use crate::kinds::{Outcome, Place, Trouble};
-use quorum_core::copies::{Data, Lineage, Link, internal};
+use quorum_core::copies::{self, Data, Lineage, Link};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -304,7 +304,7 @@ impl Standby for MirrorCopy {
                 .links
                 .extend(self.linked_peer(site).map(|peer| (peer.name.clone(), link)));
         }
-        sight.content = Some(internal::Content::Opaque);
+        sight.content = Some(copies::Content::Opaque);
         // The cluster must record the loss of the peer even if the read failed. Note that a device
         // demoted while suspended keeps its suspended flag until its next promotion.
         if data == Data::Whole
@@ -312,7 +312,7 @@ impl Standby for MirrorCopy {
             && !is_held
             && let Ok((generations, bytes)) = self.generations_and_size(state)
         {
-            sight.content = Some(internal::Content::Generations(generations.clone()));
+            sight.content = Some(copies::Content::Generations(generations.clone()));
             let starts = generations.into_iter().map(|name| (name, 0));
             sight.lineage = Some(Lineage::new(0, starts.collect(), 0));
             sight
@@ -320,7 +320,7 @@ impl Standby for MirrorCopy {
                 .set("bytes", bytes.unwrap_or_default().to_string());
         }
         if self.seed.exists() {
-            sight.content = Some(internal::Content::Unused);
+            sight.content = Some(copies::Content::Unused);
         }
         self.fill_observation(site, &state, &mut sight);
         let size = self.device.size_in_kib().filter(|kib| *kib > 0);
@@ -371,7 +371,7 @@ impl Standby for MirrorCopy {
         }
         let (me, peer) = (self.address(&site.me)?, self.address(source.peer)?);
         self.attempts.record(source.lineage);
-        self.device.connect(me, peer, true, site.has_level_three)
+        self.device.connect(me, peer, true)
     }
 
     fn continue_with(&mut self, _: &Site, _: &Source<'_>) -> Outcome {
@@ -446,7 +446,7 @@ impl Standby for MirrorCopy {
         if is_due && !self.device.state()?.has_network {
             self.connected_at = Some(Instant::now());
             self.attempts.record(None);
-            self.device.connect(me, peer, false, site.has_level_three)?;
+            self.device.connect(me, peer, false)?;
         }
         Ok(())
     }

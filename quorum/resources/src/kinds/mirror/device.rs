@@ -205,20 +205,13 @@ resource {name} {{
         link.split(' ').nth(1) == Some(&self.endpoint(peer))
     }
 
-    /// Starts connecting. If both copies have changed, the standby discards its own changes. Both
-    /// sides must pass the same value for `can_verify`.
-    pub(super) fn connect(
-        &self,
-        me: IpAddr,
-        peer: IpAddr,
-        is_standby: bool,
-        can_verify: bool,
-    ) -> Outcome {
+    /// Starts connecting. If both copies have changed, the standby discards its own changes.
+    pub(super) fn connect(&self, me: IpAddr, peer: IpAddr, is_standby: bool) -> Outcome {
         let (me, peer) = (self.endpoint(me), self.endpoint(peer));
         files::put(&self.file("link"), &format!("{me} {peer}"))?;
         let mut arguments = vec!["connect", &self.settings.name, &me, &peer];
         arguments.extend(NET_OPTIONS);
-        arguments.extend(can_verify.then_some("--verify-alg=crc32c"));
+        arguments.push("--verify-alg=crc32c");
         arguments.extend(is_standby.then_some("--discard-my-data"));
         self.run_drbdsetup(&arguments)
     }

@@ -28,7 +28,7 @@ mod state;
 mod volume;
 
 pub(super) use declaration::DECLARATION;
-pub use volume::{ExistingDrbdResource, query_drbd_resource};
+pub(super) use volume::query_drbd_resource;
 
 use super::standby::{gate, shared_directory};
 use super::{Kind, Outcome, Place, Trouble};
@@ -37,9 +37,6 @@ use settings::Settings;
 use state::LocalDiskState;
 use std::time::{Duration, Instant};
 
-/// The name of this resource type.
-pub const TYPE: &str = quorum_core::kinds::MIRROR.name;
-
 /// udev opens a device for a moment after each change.
 const DEVICE_CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -47,7 +44,7 @@ const DEVICE_CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// Fails if the parameters are invalid.
-pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
+pub(super) fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     let settings = Settings::new(&place)?;
     Ok(Box::new(Mirror { place, settings }))
 }

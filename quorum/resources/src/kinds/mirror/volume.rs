@@ -179,8 +179,7 @@ pub(super) fn survey(place: &Place) -> Result<Survey, Trouble> {
 
 /// A DRBD resource that is configured on this host.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub struct ExistingDrbdResource {
+pub(crate) struct ExistingDrbdResource {
     /// The backing volume.
     pub volume: String,
     /// The device's minor number.
@@ -191,7 +190,7 @@ pub struct ExistingDrbdResource {
 ///
 /// # Errors
 /// Fails if the resource does not exist, or has several volumes or external metadata.
-pub fn query_drbd_resource(name: &str) -> Result<ExistingDrbdResource, Trouble> {
+pub(crate) fn query_drbd_resource(name: &str) -> Result<ExistingDrbdResource, Trouble> {
     quorum_core::views::check_name(name)
         .map_err(|why| Trouble(format!("the name of the DRBD resource {why}")))?;
     let ask = |what| tool::run_short(tool::command("drbdadm").args([what, name]));

@@ -5,7 +5,7 @@
 
 use super::about;
 use super::rpc::{Connection, MESSAGE_BYTES_MAX, Message, Reply};
-use quorum_core::resource::internal::nfs::Export;
+use quorum_core::nfs::Export;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;

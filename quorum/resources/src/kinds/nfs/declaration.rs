@@ -6,7 +6,7 @@ use crate::kinds::host_facts::{
     HostFacts, Prerequisite, PrerequisiteDirs, RestoreStage, ShutdownStage,
 };
 use crate::kinds::type_info::{Hooks, ResourceTypeInfo, optional_parameter, required_parameter};
-use quorum_core::resource::internal::nfs::{EXPORT_PREFIX, FACTS};
+use quorum_core::nfs::{EXPORT_PREFIX, FACTS};
 
 pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
     name: FACTS.name,

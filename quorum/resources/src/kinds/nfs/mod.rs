@@ -47,7 +47,7 @@ use exports::Tree;
 use faults::NfsSymptom;
 use nfsd::Grace;
 use quorum_arbiter::host::confined_runtime_dir;
-use quorum_core::resource::internal::nfs::{EXPORT_PREFIX, Settings};
+use quorum_core::nfs::{EXPORT_PREFIX, Settings};
 use sandbox::Sandbox;
 use std::io;
 use std::path::PathBuf;

@@ -7,7 +7,7 @@
 use nix::fcntl::posix_fallocate;
 use nix::sys::statvfs::statvfs;
 use quorum_host::pinned::Pinned;
-use scsi::internal::files::{Readers, open_for};
+use scsi::host::files::{Readers, open_for};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};

@@ -41,8 +41,6 @@ use std::path::Path;
 use std::sync::Arc;
 use xen::Domain;
 
-crate::compat::aliases!(kinds::ocf);
-
 /// The name of this resource type.
 pub const TYPE: &str = quorum_core::kinds::OCF.name;
 

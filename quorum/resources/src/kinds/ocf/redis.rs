@@ -2,7 +2,7 @@
 
 use crate::kinds::standby::{Survey, files};
 use crate::kinds::{Place, Trouble};
-use quorum_core::copies::internal::Content;
+use quorum_core::copies::Content;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};

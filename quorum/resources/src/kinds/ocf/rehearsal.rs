@@ -5,7 +5,7 @@ use super::agent::{ActionResult, Agent};
 use crate::kinds::rehearsal::Rehearsal;
 use crate::kinds::standby::is_replicated;
 use crate::kinds::{HostFacts, Outcome, Trouble};
-use quorum_core::resource::internal::activates_volumes;
+use quorum_core::data_disks::activates_volumes;
 use quorum_core::secret::SPEC_PARAMETER;
 use std::path::Path;
 

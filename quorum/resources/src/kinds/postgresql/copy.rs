@@ -21,8 +21,7 @@ use crate::kinds::standby::{
 };
 use crate::kinds::{Outcome, Place, Trouble};
 use nix::unistd::Pid;
-use quorum_core::copies::Data;
-use quorum_core::copies::internal::Content;
+use quorum_core::copies::{Content, Data};
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

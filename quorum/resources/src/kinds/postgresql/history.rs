@@ -8,8 +8,7 @@ use super::server::Server;
 use super::wal::{self, Point, Sizes};
 use crate::kinds::standby::{files, tool};
 use crate::kinds::{Outcome, Trouble};
-use quorum_core::copies::Lineage;
-use quorum_core::copies::internal::{Content, LastRun, LogHistory};
+use quorum_core::copies::{Content, LastRun, Lineage, LogHistory};
 
 pub(super) const STARTS_FILE: &str = "qctl_starts";
 /// Maximum number of timelines that are compared.

@@ -12,8 +12,7 @@ use super::wal::Point;
 use crate::kinds::standby::{CopyObservation, Promotion, Site, Stand, files, gate};
 use crate::kinds::{Outcome, Trouble};
 use nix::sys::signal::{Signal, kill};
-use quorum_core::copies::internal::LastRun;
-use quorum_core::copies::{Lineage, Link};
+use quorum_core::copies::{LastRun, Lineage, Link};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -42,10 +41,7 @@ impl DatabaseCopy {
         let is_backup = history::is_backup(&self.server);
         if is_backup && site.has_record && !promotion.is_forced {
             let (group, me) = (&site.group, &site.me.name);
-            let command = match site.has_level_three {
-                true => format!("restore {group} --on {me}"),
-                false => format!("start {group} --from {me}"),
-            };
+            let command = format!("restore {group} --on {me}");
             return Err(Trouble(format!(
                 "the copy on this node is a backup (to start from it: qctl group {command})"
             )));

@@ -55,13 +55,10 @@ pub(super) use declaration::DECLARATION;
 
 use super::{Kind, Place, Trouble};
 
-/// The name of this resource type.
-pub const TYPE: &str = quorum_core::kinds::POSTGRESQL.name;
-
 /// Creates a replicated database resource from its parameters.
 ///
 /// # Errors
 /// Fails if the parameters are invalid.
-pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
+pub(super) fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     Ok(Box::new(primary::Primary::new(place)?))
 }

@@ -6,7 +6,7 @@
 use super::server::{RunningServer, Server};
 use super::session::{Session, refusal_reason};
 use crate::kinds::Trouble;
-use quorum_arbiter::internal::threads;
+use quorum_arbiter::process::threads;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 

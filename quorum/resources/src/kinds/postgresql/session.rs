@@ -2,8 +2,8 @@
 
 use super::server::{RunningServer, Server};
 use crate::kinds::{Outcome, Trouble};
-use quorum_arbiter::internal::threads::ReservedThread;
 use quorum_arbiter::keeper::SpawnedChild;
+use quorum_arbiter::process::threads::ReservedThread;
 use std::ffi::OsStr;
 use std::io::{self, BufRead, BufReader, PipeWriter, Read, Write};
 use std::os::unix::ffi::OsStrExt;

@@ -172,9 +172,8 @@ primary_slot_name = ''
         let before = before.unwrap_or_default();
         let is_closed = waiting.is_some() && self.is_closed();
         let is_restore = self.server.file("recovery.signal").exists();
-        let wanted = waiting.filter(|_| self.site.has_level_three);
         let mut wanted =
-            wanted.map(|waiting| format!("{SYNC_STANDBYS_SETTING} = '{}'\n", waiting.setting()));
+            waiting.map(|waiting| format!("{SYNC_STANDBYS_SETTING} = '{}'\n", waiting.setting()));
         let mut text = String::new();
         for written in primary_settings.unwrap_or(&before).lines() {
             match parse_assignment(written) {

@@ -7,7 +7,7 @@ use crate::kinds::standby::{
     shared_directory,
 };
 use crate::kinds::{Outcome, Place, Trouble};
-use quorum_core::copies::{Data, Link, internal};
+use quorum_core::copies::{self, Data, Link};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -97,8 +97,8 @@ impl Standby for Program {
         };
         let mut sight = CopyObservation::new(data, copy.role);
         sight.content = copy.used.map(|is_used| match is_used {
-            true => internal::Content::Opaque,
-            false => internal::Content::Unused,
+            true => copies::Content::Opaque,
+            false => copies::Content::Unused,
         });
         let reached = |percent: f32| (0..=1000).rfind(|part| f32::from(*part) <= percent * 10.0);
         sight.filled = copy.percent.and_then(reached);

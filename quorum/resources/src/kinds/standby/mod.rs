@@ -17,8 +17,7 @@ pub(super) mod tool;
 
 use super::table::declaration_of;
 use super::{Outcome, Place, Trouble};
-use quorum_core::copies::internal::{Content, MoveLosses};
-use quorum_core::copies::{Data, Lineage, Link, Mark};
+use quorum_core::copies::{Content, Data, Lineage, Link, Mark, MoveLosses};
 use quorum_core::views::Resource;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,14 +28,13 @@ use std::time::Duration;
 /// A node with a copy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Peer {
-    #[doc(hidden)]
+    /// The node's name.
     pub name: String,
-    #[doc(hidden)]
+    /// The node's number.
     pub number: u8,
     /// The addresses at which the cluster reaches the node.
     pub addresses: Vec<IpAddr>,
     /// The node is reachable and is not leaving.
-    #[doc(hidden)]
     pub is_present: bool,
     /// Whether the node reports that all its copies replicate from the current primary.
     pub is_following: bool,
@@ -98,8 +96,6 @@ pub struct Site {
     pub has_record: bool,
     /// Whether this node's copies are current and the primary is open to clients.
     pub is_confirmed: bool,
-    /// All nodes support protocol level 3.
-    pub has_level_three: bool,
     /// The group predates protocol level 3, and keeps its earlier defaults.
     pub keeps_earlier_defaults: bool,
     /// A write is never acknowledged while only one copy has it.

@@ -3,8 +3,8 @@
 use crate::kinds::subprocess::{SEARCH_PATH, last_line};
 use crate::kinds::{Outcome, Trouble};
 use nix::sys::memfd::{MFdFlags, memfd_create};
-use quorum_arbiter::internal::children::wait_watched;
 use quorum_arbiter::keeper::{SpawnedChild, die_with_parent, unblock_signals};
+use quorum_arbiter::process::children::wait_watched;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io;

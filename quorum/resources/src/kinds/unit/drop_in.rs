@@ -22,7 +22,7 @@
 //! file if the content is not what it expects. New settings therefore go into a second file.
 
 use super::name::{is_socket, is_timer};
-use scsi::internal::files::{Readers, create_dirs, open_for, write_public};
+use scsi::host::files::{Readers, create_dirs, open_for, write_public};
 use std::fs::{File, read_to_string, remove_dir, remove_file};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};

@@ -20,8 +20,8 @@
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use quorum_arbiter::host::now;
-use quorum_arbiter::internal::{descriptors, periodic};
 use quorum_arbiter::keeper::{Cgroup, Family};
+use quorum_arbiter::process::{descriptors, periodic};
 use std::fs::{create_dir, metadata, read_to_string, write};
 use std::io;
 use std::os::unix::fs::MetadataExt;

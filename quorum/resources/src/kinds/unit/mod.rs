@@ -65,8 +65,6 @@ use std::thread::sleep;
 use std::time::Duration;
 use systemd::{Systemd, SystemdError};
 
-crate::compat::aliases!(kinds::unit);
-
 /// The name of this resource type.
 pub const TYPE: &str = quorum_core::kinds::UNIT.name;
 

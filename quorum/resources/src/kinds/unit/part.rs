@@ -14,7 +14,7 @@ use crate::kinds::poll_timeout::PollTimeout;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use quorum_arbiter::host::now;
-use scsi::internal::files::create_dirs;
+use scsi::host::files::create_dirs;
 use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::Duration;

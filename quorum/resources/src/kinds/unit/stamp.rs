@@ -1,11 +1,10 @@
 //! The file in whose modification time systemd records when a timer with `Persistent=` has last
 //! elapsed. At the timer's start, systemd makes up for a run that was due since then.
 
-use scsi::internal::files::{Readers, create_dirs, create_for};
-use std::fs;
-use std::io;
+use scsi::host::files::{Readers, create_dirs, create_for};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
+use std::{fs, io};
 
 const DIRECTORY: &str = "/var/lib/systemd/timers";
 

@@ -4,7 +4,7 @@
 use super::drop_in::DropIn;
 use super::systemd::Systemd;
 use super::{Outcome, REPLY_TIMEOUT, Trouble, name};
-use quorum_core::resource::internal::{ProbeAction, Sighting};
+use quorum_core::strays::{ProbeAction, Sighting};
 
 /// Carries out a prober's action for the service with this full name.
 ///

@@ -4,7 +4,7 @@
 use super::Machine;
 use super::running::Running;
 use crate::kinds::Outcome;
-use quorum_core::guest::internal::{blocking_node, foreign_images, missing_from, process_to_adopt};
+use quorum_core::foreign_guests::{blocking_node, foreign_images, missing_from, process_to_adopt};
 use quorum_core::views::{Group, Node, Resource, Views};
 use serde::{Deserialize, Serialize};
 

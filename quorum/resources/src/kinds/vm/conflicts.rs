@@ -7,7 +7,6 @@ use super::storage::{self, Access, Medium};
 use super::{Definition, Parameters};
 use crate::kinds::{Outcome, Trouble};
 use quorum_core::guest::BOOT_FROM;
-use quorum_core::level::Level;
 use quorum_core::views::{Group, Views};
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -117,9 +116,6 @@ impl<'a> ImageOwners<'a> {
     /// Rejects a new image if another group's guest writes to it, as happens when a definition is
     /// copied.
     pub fn check(&self, group: &str, parameters: &Parameters) -> Outcome {
-        if !self.before.cluster.has_level(Level::THREE) {
-            return Ok(());
-        }
         let known = self.before.groups.get(group).into_iter();
         let known: BTreeSet<Image> = known.flat_map(images_of).collect();
         let images = own_images(parameters);

@@ -3,7 +3,7 @@
 
 use super::Machine;
 use super::notes::{Holder, Notes};
-use quorum_core::guest::internal::{Origin, Process};
+use quorum_core::foreign_guests::{Origin, Process};
 use quorum_core::migration::Verdict;
 use serde::{Deserialize, Serialize};
 use std::time::UNIX_EPOCH;

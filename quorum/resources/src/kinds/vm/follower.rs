@@ -40,8 +40,6 @@ pub struct Task {
     pub place: Place,
     /// The last recorded state.
     pub running: Option<String>,
-    /// Whether the cluster's protocol level allows the guest's changes to be recorded in the log.
-    pub may_record: bool,
     /// Whether the group is at rest: not held for maintenance, not stopping and not moving.
     pub is_at_rest: bool,
     /// The disks that the cluster already uses.
@@ -176,14 +174,8 @@ impl Follower {
             settings: settings.clone(),
             running: state.text(),
         };
-        if has_changed && task.may_record {
+        if has_changed {
             propose(&record(&state));
-        } else if has_changed {
-            findings.faults.push(
-                "the guest's disks have changed, but recording the change requires protocol level \
-                 3: qctl cluster upgrade"
-                    .into(),
-            );
         }
         findings.faults.extend(followed.refusals);
         let is_deleted = |file: &str| runs && matches!(Path::new(file).try_exists(), Ok(false));
@@ -212,7 +204,7 @@ impl Follower {
                 .push(format!("pending until the next boot: {pending}{refused}"));
         }
         let needs_record = !settings.is_empty() || known.as_ref() != Some(&state);
-        findings.record = (needs_record && task.may_record).then(|| record(&state));
+        findings.record = needs_record.then(|| record(&state));
         Ok(())
     }
 
@@ -498,7 +490,6 @@ mod tests {
         let task = Task {
             place: place("web"),
             running: None,
-            may_record: true,
             is_at_rest: true,
             claimed: ClaimedDisks {
                 quorum_disks: vec![

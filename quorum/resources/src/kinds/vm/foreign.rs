@@ -9,7 +9,7 @@ use super::rules::cookie_hazard;
 use super::running::{target_of, to_definition_disk};
 use super::storage::{self, Storage};
 use super::xml::Element;
-use quorum_core::guest::internal::{Image, Process};
+use quorum_core::foreign_guests::{Image, Process};
 
 fn written_image(disk: &Element) -> Option<Storage> {
     storage::of_disk(disk).into_iter().find(Storage::is_written)

@@ -9,7 +9,6 @@ use crate::kinds::{Outcome, Place, Trouble};
 
 /// A libvirt guest on this host that the cluster can take over.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct HandOver {
     /// The guest's definition, with its current disks.
     pub definition: Definition,

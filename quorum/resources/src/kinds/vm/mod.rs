@@ -63,7 +63,7 @@ mod storage;
 mod virsh;
 mod xml;
 
-pub use crate::compat::texts::MOVED_LIVE;
+pub use crate::kinds::worker_texts::MOVED_LIVE;
 pub use census::GuestUuidCache;
 pub use conflicts::{ImageOwners, check_not_outdated};
 pub(super) use declaration::DECLARATION;
@@ -90,8 +90,6 @@ use std::collections::BTreeMap;
 use storage::{Access, Medium};
 use virsh::Virsh;
 
-crate::compat::aliases!(kinds::vm);
-
 /// The name of this resource type.
 pub const TYPE: &str = quorum_core::kinds::VM.name;
 
@@ -108,7 +106,10 @@ pub struct Machine {
 }
 
 impl Machine {
-    #[doc(hidden)]
+    /// Validates a guest's parameters.
+    ///
+    /// # Errors
+    /// Fails if they are invalid.
     pub fn new(place: Place) -> Result<Self, Trouble> {
         let settings = Settings::new(&place.parameters)?;
         let name = settings.definition.name();
@@ -124,7 +125,8 @@ impl Machine {
         })
     }
 
-    #[doc(hidden)]
+    /// Returns the guest's definition and context.
+    #[must_use]
     pub const fn place(&self) -> &Place {
         &self.place
     }
@@ -135,7 +137,6 @@ impl Machine {
     }
 
     /// Reports whether the local libvirt runs or defines this guest outside the cluster's control.
-    #[doc(hidden)]
     pub fn notices(
         &self,
         census: &GuestUuidCache,
@@ -150,7 +151,6 @@ impl Machine {
     }
 
     /// Reports the risks in the guest's parameters.
-    #[doc(hidden)]
     pub fn hazards(&self) -> impl Iterator<Item = (Notice, String)> + use<> {
         self.settings.hazards().into_iter().map(|one| {
             let notice = if one.is_fault {
@@ -163,7 +163,6 @@ impl Machine {
     }
 
     /// Returns the disks and images that the guest writes or reserves.
-    #[doc(hidden)]
     pub fn claims(&self) -> impl Iterator<Item = &String> {
         let storage = self.settings.definition.storage.iter();
         let own = storage.filter(|one| one.access == Access::Exclusive);
@@ -173,7 +172,6 @@ impl Machine {
 
     /// Returns a reason not to create the guest. Covers the problems that only this node can
     /// detect.
-    #[doc(hidden)]
     pub fn objection(&self) -> Option<String> {
         let mut cached = self.settings.storage().filter(|one| one.is_cached);
         GuestUuidCache::take()
@@ -269,22 +267,6 @@ pub fn parts_pending_reboot(
 ) -> Option<Vec<String>> {
     let running = Running::parse(running).filter(|one| one.tried == definition.checksum())?;
     Some(running.pending_parts(definition, &owner(cluster, group)))
-}
-
-/// Returns the definition of a stopped libvirt guest on this host.
-///
-/// # Errors
-/// Fails if there is no such guest, or it is not shut off.
-pub fn read_local_definition(name: &str) -> Result<String, Trouble> {
-    let virsh = Virsh::new(&Place::default(), name);
-    let state = virsh.run_on_guest("domstate", &[])?;
-    if state.trim() != "shut off" {
-        let state = state.trim();
-        return Err(Trouble(format!(
-            "libvirt guest {name} is {state}: shut it down first, so that the cluster can start it"
-        )));
-    }
-    virsh.run_on_guest("dumpxml", &["--inactive", "--security-info"])
 }
 
 /// Returns whether libvirt starts the guest `name` when this host boots.

@@ -8,15 +8,15 @@ use quorum_arbiter::host::confined_runtime_dir;
 use quorum_core::guest::digest;
 use quorum_core::ids::Position;
 use quorum_core::migration::Verdict;
-use scsi::internal::files::{create_dirs, write_public};
-use scsi::internal::lock_file::{self, Sharing};
+use scsi::host::files::{create_dirs, write_public};
+use scsi::host::lock_file;
+use scsi::host::lock_file::Sharing;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{File, metadata, read, remove_file, rename};
 use std::path::PathBuf;
-use std::time::Duration;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 /// The worker that may freeze, thaw and kill the guest's process on this host.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

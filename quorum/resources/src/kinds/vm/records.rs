@@ -11,13 +11,13 @@ use std::time::Duration;
 pub struct StatusFileWatch(Option<Inotify>);
 
 impl StatusFileWatch {
-    #[doc(hidden)]
+    /// Starts watching. Without inotify, [`Self::wait`] only sleeps.
+    #[must_use]
     pub fn watch() -> Self {
         Self(Inotify::init(InitFlags::IN_CLOEXEC | InitFlags::IN_NONBLOCK).ok())
     }
 
     /// Waits up to `limit` for a status file to be replaced or removed.
-    #[doc(hidden)]
     pub fn wait(&self, limit: Duration) {
         let Some(inotify) = &self.0 else {
             return sleep(limit);

@@ -4,7 +4,7 @@ use crate::kinds::host_facts::{
     HostFacts, Prerequisite, PrerequisiteDirs, RestoreStage, ShutdownStage,
 };
 use crate::kinds::type_info::{Hooks, ResourceTypeInfo, optional_parameter, required_parameter};
-use quorum_core::resource::internal::VOLUME_GROUP;
+use quorum_core::data_disks::VOLUME_GROUP;
 
 pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
     name: VOLUME_GROUP.name,

@@ -6,7 +6,7 @@ use quorum_api::admin::Problem;
 use quorum_api::requests::{Method, Request, match_path};
 use quorum_core::Instant;
 use quorum_core::change::code;
-use quorum_core::node::internal::Consent;
+use quorum_core::node::Consent;
 use serde::de::value::{Error as TextError, MapDeserializer};
 use serde::de::{
     DeserializeOwned, Deserializer, Error as _, IntoDeserializer, Unexpected, Visitor,
@@ -31,8 +31,6 @@ pub struct Ask {
     pub reply: Reply,
     pub(crate) body: Bytes,
     pub(crate) ingress: Ingress,
-    /// Whether the path began with `/v1`.
-    pub(crate) is_versioned: bool,
     /// Whether the client wants metrics in Prometheus' text format.
     pub(crate) wants_prometheus: bool,
     /// What this node showed when the request arrived, if its change needs a confirmation.
@@ -124,8 +122,7 @@ impl Ask {
     pub fn read<R: Request>(&self) -> Result<R, Problem> {
         let names = match_path(R::PATH, &self.path).unwrap_or_default();
         if self.verb == Verb::Get {
-            let is_strict = self.is_versioned;
-            let text_of = |text| ParameterDeserializer { text, is_strict };
+            let text_of = |text| ParameterDeserializer { text };
             let mut texts: BTreeMap<&str, ParameterDeserializer<'_>> = BTreeMap::new();
             let query = self.query.iter();
             texts.extend(query.map(|(name, text)| (name.as_str(), text_of(text.as_str()))));
@@ -150,8 +147,8 @@ impl Ask {
         let Some(text) = self.query.remove(quorum_api::admin::LATEST) else {
             return Ok(false);
         };
-        let (text, is_strict) = (text.as_str(), true);
-        serde::Deserialize::deserialize(ParameterDeserializer { text, is_strict })
+        let text = text.as_str();
+        serde::Deserialize::deserialize(ParameterDeserializer { text })
             .map_err(|why| invalid_request_problem(&why))
     }
 
@@ -175,10 +172,6 @@ pub(crate) fn invalid_request_problem(why: &impl std::fmt::Display) -> Problem {
 /// Deserializes a path segment or query value as the type that the request expects.
 struct ParameterDeserializer<'a> {
     text: &'a str,
-    /// Whether to validate flags and numbers, as the `/v1` paths do. On unversioned paths, a flag
-    /// is true if present, and an invalid number counts as 0. Existing programs rely on both
-    /// behaviours.
-    is_strict: bool,
 }
 
 impl IntoDeserializer<'_, TextError> for ParameterDeserializer<'_> {
@@ -198,7 +191,6 @@ impl<'de> Deserializer<'de> for ParameterDeserializer<'_> {
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TextError> {
         match self.text {
-            _ if !self.is_strict => visitor.visit_bool(true),
             "" | "1" | "true" => visitor.visit_bool(true),
             "0" | "false" => visitor.visit_bool(false),
             other => Err(TextError::invalid_value(
@@ -211,7 +203,6 @@ impl<'de> Deserializer<'de> for ParameterDeserializer<'_> {
     fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TextError> {
         match self.text.parse() {
             Ok(number) => visitor.visit_u64(number),
-            Err(_) if !self.is_strict => visitor.visit_u64(0),
             Err(_) => Err(TextError::invalid_value(
                 Unexpected::Str(self.text),
                 &"a number",

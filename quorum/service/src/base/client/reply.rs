@@ -68,14 +68,21 @@ impl Reply {
     }
 
     /// Like `answer`, but adds the reply to the batch `others`, whose replies are sent together.
-    pub fn answer_with(self, others: &mut Envelope, document: impl Serialize + Send + 'static) {
+    pub(crate) fn answer_with(
+        self,
+        others: &mut Envelope,
+        document: impl Serialize + Send + 'static,
+    ) {
         others.replies.push((self.requester, document_of(document)));
         others.queue.get_or_insert(self.queue);
     }
 
     /// Replies with the result of `find`, which runs on a thread where it blocks no other work. For
     /// read-only callers, only one `find` runs at a time.
-    pub fn answer_in_background<T: Serialize>(self, find: impl FnOnce() -> T + Send + 'static) {
+    pub(crate) fn answer_in_background<T: Serialize>(
+        self,
+        find: impl FnOnce() -> T + Send + 'static,
+    ) {
         self.answer_with_json(move || serde_json::to_vec(&find()));
     }
 

@@ -1,7 +1,7 @@
 //! The conditions of the cluster as a whole, and of its networks and secrets.
 
 use super::{Condition, Details, ProfileChanging};
-use quorum_core::internal::{Kind, Subject};
+use quorum_core::conditions::{Kind, Subject};
 use serde::Serialize;
 
 #[derive(Clone, Debug, Serialize)]
@@ -22,9 +22,6 @@ pub(crate) enum ClusterDetails {
         owner: String,
     },
     DatabaseFull {
-        why: String,
-    },
-    PrematureSetting {
         why: String,
     },
     InvalidValue {
@@ -73,7 +70,6 @@ impl ClusterDetails {
             | Self::NoOwner { .. }
             | Self::NoSuccessor { .. }
             | Self::DatabaseFull { .. }
-            | Self::PrematureSetting { .. }
             | Self::InvalidValue { .. }
             | Self::ProfileChanging(_)
             | Self::RollHalted { .. } => Subject::Cluster,
@@ -87,7 +83,6 @@ impl ClusterDetails {
     )]
     pub(super) fn object(&self) -> &str {
         match self {
-            Self::PrematureSetting { why } => why,
             Self::InvalidValue { key, .. } => key,
             Self::ReferenceUnprobed { node, .. } => node,
             _ => "",
@@ -100,7 +95,7 @@ impl ClusterDetails {
             Self::NoOwner { .. } => Kind::NoOwner,
             Self::NoSuccessor { .. } => Kind::NoSuccessor,
             Self::DatabaseFull { .. } => Kind::DatabaseFull,
-            Self::PrematureSetting { .. } | Self::InvalidValue { .. } => Kind::InvalidSetting,
+            Self::InvalidValue { .. } => Kind::InvalidSetting,
             Self::ProfileChanging(_) => Kind::ProfileChanging,
             Self::RollHalted { .. } => Kind::RollHalted,
             Self::ReferenceUnprobed { .. }
@@ -137,7 +132,7 @@ impl ClusterDetails {
                 "no node could replace the owner {owner}, because all other members have \
                  disk=no"
             ),
-            Self::DatabaseFull { why } | Self::PrematureSetting { why } => why.clone(),
+            Self::DatabaseFull { why } => why.clone(),
             Self::InvalidValue { key, why } => format!("{key} {why}"),
             Self::ProfileChanging(change) => change.text(),
             Self::RollHalted { why } => format!("the roll has halted: {why}"),

@@ -1,7 +1,7 @@
 //! The conditions of a quorum disk or a data disk.
 
 use super::{Condition, Details};
-use quorum_core::internal::{Kind, Subject};
+use quorum_core::conditions::{Kind, Subject};
 use serde::Serialize;
 
 #[derive(Clone, Debug, Serialize)]
@@ -52,7 +52,7 @@ impl DiskDetails {
         Self::Contradiction {
             node: node.to_owned(),
             log: found.log.to_string(),
-            replica: found.copy.to_string(),
+            replica: found.replica.to_string(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! The conditions of a group. A field `state` is the phrase that the status shows for the group.
 
 use super::{Condition, Details};
-use quorum_core::internal::{Kind, Subject};
+use quorum_core::conditions::{Kind, Subject};
 use serde::Serialize;
 
 #[derive(Clone, Debug, Serialize)]
@@ -168,7 +168,7 @@ impl GroupDetails {
             | Self::DisksUnprotected { why } => format!("{name}: {why}"),
             Self::ReservationKept { node } => format!(
                 "the deleted group {name} {}",
-                quorum_core::resource::internal::describe_kept_reservation(name, node)
+                quorum_core::data_disks::describe_kept_reservation(name, node)
             ),
             Self::FencingMissing { why, remedy } => format!("{name} {why}: {remedy}"),
         }

@@ -16,7 +16,7 @@ pub(crate) use group::{FaultKind, GroupDetails, ResourceFault};
 pub(crate) use node::NodeDetails;
 pub(crate) use profile::{Awaited, ProfileChanging};
 
-use quorum_core::internal::{Kind, Severity, Subject, Truth};
+use quorum_core::conditions::{Kind, Severity, Subject, Truth};
 use quorum_net::hosted::{DiskName, HostKind};
 use reported::NodeFault;
 use serde::Serialize;

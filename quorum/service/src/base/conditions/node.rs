@@ -2,7 +2,7 @@
 
 use super::{Condition, Details};
 use quorum_api::documents::Status;
-use quorum_core::internal::{Kind, Subject};
+use quorum_core::conditions::{Kind, Subject};
 use serde::Serialize;
 
 #[derive(Clone, Debug, Serialize)]

@@ -9,7 +9,7 @@ mod worker;
 pub(crate) use worker::{ProbeThread, Worker};
 
 use quorum_core::Instant;
-use quorum_core::internal::{EvidenceId, EvidenceTable, Probe, ProbeInstance};
+use quorum_core::conditions::{EvidenceId, EvidenceTable, Probe, ProbeInstance};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -2,8 +2,8 @@
 
 use super::{Evidence, Probes};
 use crate::base::schedule::Wait;
-use quorum_arbiter::internal::threads;
-use quorum_core::internal::Probe;
+use quorum_arbiter::process::threads;
+use quorum_core::conditions::Probe;
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::task::Waker;

@@ -21,7 +21,6 @@ const MAGIC_PREFIX: &[u8] = b"qctldb ";
 
 /// Why a file is not a usable replica for this node.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Unusable {
     /// The file is not a replica.
     #[error("the file is not a copy of a cluster database")]

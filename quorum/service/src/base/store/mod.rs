@@ -27,7 +27,7 @@ use quorum_core::database::Database;
 use quorum_core::ids::ClusterId;
 use quorum_core::update::{DatabaseReplica, Record};
 use quorum_net::files;
-use scsi::internal::files::{Readers, create_dirs, create_for};
+use scsi::host::files::{Readers, create_dirs, create_for};
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -45,7 +45,6 @@ const SNAPSHOT_AFTER_BYTES: usize = 4 * 1024 * 1024;
 
 /// An unusual condition of the stored replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum StoreNotice {
     /// A file could not be used, and was renamed.
     SetAside {
@@ -56,7 +55,7 @@ pub enum StoreNotice {
     },
     /// The replica was damaged, so the store fell back to the last good replica. The latest changes
     /// must come from another node.
-    OlderCopy,
+    OlderReplica,
     /// The replica on this node's disk is out of date because a write failed. The write will be
     /// retried.
     NotKept {
@@ -104,7 +103,7 @@ impl Store {
             // replace the replica, which leaves only the previous file.
             replica = load_or_set_aside(&previous_file_path(&path), cluster, &mut notices)?;
             if replica.is_some() && !notices.is_empty() {
-                notices.push(StoreNotice::OlderCopy);
+                notices.push(StoreNotice::OlderReplica);
             }
         }
         let store = Self { path, open: None };

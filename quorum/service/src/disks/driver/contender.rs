@@ -1,36 +1,33 @@
 //! Contends for a quorum disk on the node's behalf. Starts a new arbiter for each term of disk
 //! ownership.
 
+use super::Seat;
 use super::aptpl_consent::AptplConsent;
 use super::recognition::DiskRecord;
 use super::writer::RivalReport;
-use super::{DiskUpdate, Seat};
 use qlog::{Cluster, Format, Storage};
-use quorum_arbiter::arbiter::internal::{allow_opening, change_evidence, time_change};
 use quorum_arbiter::arbiter::{
     Arbiter, ArbiterEvent, ContendOptions, Notice, Ownership, QuorumLog, Scheduling, Settings,
     StartError,
 };
 use quorum_arbiter::host::now;
-use quorum_arbiter::internal::setup::{
+use quorum_arbiter::log::ExpectedCluster;
+use quorum_arbiter::lun::{Lun, LunReader};
+use quorum_arbiter::process::threads;
+use quorum_arbiter::process::threads::ReservedThread;
+use quorum_arbiter::setup::{
     ExpectedDisk, Guards, LocalUse, OPEN_TIMEOUT, SessionLocks, SharedContent, name_in_files,
 };
-use quorum_arbiter::internal::threads::{self, ReservedThread};
-use quorum_arbiter::log::ExpectedCluster;
-use quorum_arbiter::lun::internal::{on_disk, unwritable_paths};
-use quorum_arbiter::lun::{Lun, LunReader};
-use quorum_core::arbitration::internal::rehearsal::ChangeEvidence;
+use quorum_core::arbitration::rehearsal::ChangeEvidence;
 use quorum_core::arbitration::{ClusterTag, Config, KeyMarks, Mode};
 use quorum_core::database::Database;
-use quorum_core::disks::internal::damage_in;
+use quorum_core::disks::damage_in;
 use quorum_core::disks::manager::{
-    ArbiterOrder, Contention, Hold, LogState, SlotEvent, SlotTransition,
+    ArbiterOrder, Contention, Hold, LogState, SlotEvent, SlotTransition, Step,
 };
-use quorum_core::internal::outputs::ContentionStep;
 use quorum_core::times::Times;
 use quorum_net::hosted::{DiskName, ReadPurpose, open_log};
-use scsi::disk::internal::{has_name, open_promptly, preview_arbiter};
-use scsi::disk::{Disk, Identity, Options, Purpose};
+use scsi::disk::{Disk, Identity, Options, Purpose, has_name, open_promptly, preview_arbiter};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -87,12 +84,12 @@ pub(crate) struct ChangeTimer(Weak<Mutex<Option<Term>>>);
 impl ChangeTimer {
     /// Returns what the current arbiter has measured.
     pub(crate) fn evidence(&self) -> Option<ChangeEvidence> {
-        self.with_arbiter(change_evidence)
+        self.with_arbiter(Arbiter::change_evidence)
     }
 
     /// Has the current arbiter time a change after its next reservation check.
     pub(crate) fn request(&self) {
-        self.with_arbiter(time_change);
+        self.with_arbiter(Arbiter::time_change);
     }
 
     fn with_arbiter<T>(&self, act: impl FnOnce(&Arbiter) -> T) -> Option<T> {
@@ -124,37 +121,6 @@ impl std::fmt::Debug for ContenderOrder {
 }
 
 impl Contender {
-    /// Starts the thread. It does not contend for the disk until it receives a command to do so.
-    ///
-    /// # Errors
-    /// When the thread cannot be spawned.
-    pub fn start(seat: Seat, notify: impl Fn(DiskUpdate) + Send + 'static) -> io::Result<Self> {
-        let report = move |news, ownership: Option<Ownership>| {
-            let update = match news {
-                SlotEvent::Held(_) => ownership.map(DiskUpdate::Held),
-                SlotEvent::Owner(_) => Some(DiskUpdate::Owner),
-                SlotEvent::Ended(ended) => Some(DiskUpdate::Ended(ended)),
-                SlotEvent::CannotContend(why) => Some(DiskUpdate::CannotContend(why)),
-                SlotEvent::Event(event) => Some(DiskUpdate::Event(event)),
-                SlotEvent::Seen(log) => log.map(|log| DiskUpdate::LogSeen(log.database)),
-                SlotEvent::SeenDamaged
-                | SlotEvent::Found(_)
-                | SlotEvent::Proved(_)
-                | SlotEvent::Log(..) => None,
-                _ => None,
-            };
-            update.into_iter().for_each(&notify);
-        };
-        let founding = seat.times;
-        Self::for_slot(
-            seat,
-            founding,
-            None,
-            RivalReport::default(),
-            Box::new(report),
-        )
-    }
-
     /// Like `start`, for a disk that the quorum disk manager controls. If `wwid` is given, rejects
     /// any disk with a different world-wide name, even if the configured name later resolves to
     /// that disk. The keys carry the tag of the `founding` times, whichever are in effect.
@@ -222,12 +188,6 @@ impl Contender {
         self.send_arbiter_order(ArbiterOrder::Leave);
     }
 
-    /// Reads the cluster's log, even if another node is writing it. If the log is readable,
-    /// [`DiskUpdate::LogSeen`] reports its contents.
-    pub fn request_log_read(&self) {
-        self.read_log_with(Database::new());
-    }
-
     /// Like `look`, but skips reading the log of a hosted disk if the log matches `replica`, the
     /// node's copy of the database.
     pub(crate) fn read_log_with(&self, replica: Database) {
@@ -270,7 +230,7 @@ impl Contender {
     pub(crate) fn unwritable_paths(&self, time: Duration) -> Vec<String> {
         let term = lock(&self.current_term);
         term.iter()
-            .flat_map(|term| unwritable_paths(&term.lun, time))
+            .flat_map(|term| term.lun.unwritable_paths(time))
             .collect()
     }
 
@@ -295,7 +255,7 @@ impl Contender {
     }
 
     /// Like [`Self::feed`], but takes the values of all the flags in the node's keys.
-    pub fn feed_with(&self, marks: KeyMarks) {
+    pub(crate) fn feed_with(&self, marks: KeyMarks) {
         self.marks.store(marks.to_bits(), Ordering::Release);
         if let Some(term) = &*lock(&self.current_term) {
             term.arbiter.set_marks(marks);
@@ -410,8 +370,8 @@ impl Worker {
 
     fn run_steps(&mut self) {
         while let Some(step) = self.contention.poll_step() {
-            match step.into() {
-                ContentionStep::Start {
+            match step {
+                Step::Start {
                     in_line,
                     asks_first,
                 } => self.begin_term(ContendOptions {
@@ -424,13 +384,13 @@ impl Worker {
                     keeps_disk_closed: true,
                     announces_withdrawal: false,
                 }),
-                ContentionStep::MayTake => self.with_arbiter(Arbiter::start_contending),
-                ContentionStep::Permit => self.with_arbiter(Arbiter::permit),
-                ContentionStep::AllowOpening => self.with_arbiter(allow_opening),
-                ContentionStep::Release => self.with_arbiter(Arbiter::release),
-                ContentionStep::Park => self.with_arbiter(Arbiter::park),
-                ContentionStep::LookForMark => self.with_arbiter(Arbiter::notify_handover),
-                ContentionStep::Report(turn) => match turn {
+                Step::MayTake => self.with_arbiter(Arbiter::start_contending),
+                Step::Permit => self.with_arbiter(Arbiter::permit),
+                Step::AllowOpening => self.with_arbiter(Arbiter::allow_opening),
+                Step::Release => self.with_arbiter(Arbiter::release),
+                Step::Park => self.with_arbiter(Arbiter::park),
+                Step::LookForMark => self.with_arbiter(Arbiter::notify_handover),
+                Step::Report(turn) => match turn {
                     SlotTransition::Held => self.report_hold(SlotEvent::Held),
                     SlotTransition::Owner => self.report_hold(SlotEvent::Owner),
                     SlotTransition::Ended(ended) => (self.report)(SlotEvent::Ended(ended), None),
@@ -448,7 +408,7 @@ impl Worker {
         }
     }
 
-    fn report_hold(&self, news: fn(Hold) -> SlotEvent) {
+    fn report_hold(&self, update: fn(Hold) -> SlotEvent) {
         let held = |term: &Term| Some((term.arbiter.ownership()?, term.wwid.clone()));
         let Some((ownership, wwid)) = lock(&self.current_term).as_ref().and_then(held) else {
             return;
@@ -459,7 +419,7 @@ impl Worker {
             proof: ownership.last_proof(),
             wwid,
         };
-        (self.report)(news(hold), Some(ownership));
+        (self.report)(update(hold), Some(ownership));
     }
 
     fn begin_term(&mut self, manner: ContendOptions) {
@@ -634,7 +594,7 @@ pub(super) fn log_region(
     command_bound: Duration,
 ) -> Result<Lun, String> {
     let hosted = DiskName::parse(&seat.disk).map(|_| seat.times.self_stop);
-    let whole = on_disk(disk, command_bound, hosted).map_err(|why| why.to_string())?;
+    let whole = Lun::on_any_disk(disk, command_bound, hosted).map_err(|why| why.to_string())?;
     match &seat.log_bytes {
         Some(bytes) => whole.part(bytes.clone()).map_err(|why| why.to_string()),
         None => Ok(whole),

@@ -27,10 +27,8 @@ pub use quorum_core::disks::manager::{Ended, InitialState};
 pub(crate) use rehearsal::measure_disk_times;
 pub use writer::{Claim, Writer};
 
-use quorum_arbiter::arbiter::Ownership;
-use quorum_core::arbitration::{Event, Mode, NodeNumber, log_name_with_id};
-use quorum_core::database::Database;
-use quorum_core::ids::{ClusterId, Position};
+use quorum_core::arbitration::{Mode, NodeNumber, log_name_with_id};
+use quorum_core::ids::ClusterId;
 use quorum_core::times::Times;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -71,50 +69,8 @@ impl Seat {
 
     /// Returns the name of the cluster's log.
     #[must_use]
-    pub fn log_name(&self) -> String {
+    pub(crate) fn log_name(&self) -> String {
         let (name, id) = &self.cluster;
         log_name_with_id(name, u128::from_be_bytes(id.0))
     }
-}
-
-/// An update for the node about its quorum disk.
-#[derive(Debug)]
-pub enum DiskUpdate {
-    /// The disk refuses all other nodes, so the log may be claimed.
-    Held(Ownership),
-    /// Any previous owner of this disk must have stopped by now. As far as this disk is concerned,
-    /// the node may start work that the disk cannot fence.
-    Owner,
-    /// This node no longer holds the disk or contends for it.
-    Ended(Ended),
-    /// The node cannot contend for the disk. The contender keeps retrying until the node withdraws.
-    CannotContend(String),
-    /// This node has claimed and replayed the log.
-    Opened {
-        /// The database that results from the log's transactions.
-        database: Box<Database>,
-        /// The incarnation number that the log assigned when this node claimed it.
-        incarnation: u64,
-        /// How many times the log has been claimed.
-        claims: u64,
-        /// The ticket of the claim request.
-        ticket: u64,
-    },
-    /// Everything up to this transaction is durable.
-    Durable(Position),
-    /// The log accepts no more writes from this handle.
-    LogEnded(String),
-    /// The log has no room for this transaction, and accepts nothing until the transaction is
-    /// resubmitted after a checkpoint.
-    LogFull(Position),
-    /// A checkpoint up to this position is stored.
-    Checkpointed(Position),
-    /// More than half of the log is used: a checkpoint is due.
-    WantsCheckpoint,
-    /// The hand-over marker has been sent to the log, so the arbiter may hand the disk over.
-    MarkSent,
-    /// The contents of the log, read while another node may own it.
-    LogSeen(Box<Database>),
-    /// An arbitration event, for display to operators.
-    Event(Event),
 }

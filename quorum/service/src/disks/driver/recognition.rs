@@ -8,9 +8,8 @@
 use super::Seat;
 use super::contender::{log_region, open_disk};
 use qlog::OpenError;
-use quorum_arbiter::internal::setup::OPEN_TIMEOUT;
 use quorum_arbiter::lun::Lun;
-use quorum_arbiter::lun::internal::check_each_path;
+use quorum_arbiter::setup::OPEN_TIMEOUT;
 use quorum_core::arbitration::Mode;
 use quorum_core::ids::Position;
 use scsi::disk::{Disk, Purpose};
@@ -102,7 +101,7 @@ pub(crate) fn check_log_name(
     log_name: &str,
     mode: Mode,
 ) -> Result<(), String> {
-    check_each_path(lun, || match qlog::peek(&lun.reader()) {
+    lun.check_each_path(|| match qlog::peek(&lun.reader()) {
         Ok(root) if root.cluster.name == log_name => Ok(()),
         Ok(_) => Err(other_disk(disk, "it holds the log of another cluster")),
         Err(OpenError::NotALog) => Err(other_disk(disk, "it does not hold this cluster's log")),
@@ -116,7 +115,7 @@ pub(crate) fn check_log_name(
 }
 
 fn is_unreserved(disk: &mut Disk) -> Result<bool, String> {
-    let state = scsi::internal::read_state(&mut disk.paths, OPEN_TIMEOUT);
+    let state = scsi::procedures::read_state(&mut disk.paths, OPEN_TIMEOUT);
     let state = state.map_err(|why| format!("cannot read the reservation of {}: {why}", disk.name));
     Ok(state?.reservation.is_none())
 }

@@ -5,7 +5,7 @@ use super::Seat;
 use super::contender::open;
 use qlog::Storage;
 use quorum_core::database::Database;
-use quorum_core::disks::internal::damage_in;
+use quorum_core::disks::damage_in;
 use quorum_net::hosted::{ReadPurpose, open_log};
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};

@@ -10,17 +10,16 @@ use super::{Contender, Seat};
 use qlog::{LogId, OpenError, Recovered, Storage};
 use quorum_arbiter::arbiter::Ownership;
 use quorum_arbiter::host::now;
-use quorum_arbiter::internal::setup::OPEN_TIMEOUT;
 use quorum_arbiter::log::{ExpectedCluster, LogError, claim_opened};
 use quorum_arbiter::lun::Lun;
+use quorum_arbiter::setup::OPEN_TIMEOUT;
 use quorum_core::database::Database;
-use quorum_core::disks::internal::replayed_database;
 use quorum_core::disks::manager::{ArbiterOrder, SlotEvent};
 use quorum_core::disks::recovery::predates;
 use quorum_core::ids::DiskSince;
 use quorum_core::times::Times;
 use quorum_net::hosted::{ReadPurpose, open_log};
-use scsi::disk::internal::has_name;
+use scsi::disk::has_name;
 use std::io;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
@@ -54,7 +53,7 @@ impl Retirement {
             self.founding,
             is_wwid(&self.wwid).then(|| self.wwid.clone()),
             RivalReport::default(),
-            Box::new(move |news, ownership| drop(sender.send((news, ownership)))),
+            Box::new(move |update, ownership| drop(sender.send((update, ownership)))),
         );
         let contender = contender.map_err(|why| why.to_string())?;
         // The mark is in the log, so it needs no reservation that survives a power loss.
@@ -97,7 +96,9 @@ impl Retirement {
     ) -> Result<Option<Recovered<S>>, OpenError> {
         let (log, replayed) = open_log(lun, storage, ReadPurpose::Claim, &Database::new())?;
         let is_outdated = log.cluster().name == self.seat.log_name()
-            && replayed_database(&replayed).is_some_and(|state| predates(state, self.since));
+            && replayed
+                .database()
+                .is_some_and(|state| predates(state, self.since));
         Ok(is_outdated.then_some(log))
     }
 
@@ -128,7 +129,7 @@ impl Retirement {
             let changed = || LogError::Storage(io::Error::other("its log has been replaced"));
             let mut log = found.ok_or_else(changed)?;
             // The cluster may have several logs, so the mark names the cluster.
-            qlog::internal::retire_with_claim(&mut log, LogId(self.seat.cluster.1.0));
+            qlog::maintenance::retire_with_claim(&mut log, LogId(self.seat.cluster.1.0));
             Ok((log, ()))
         };
         let claim = || {

@@ -1,18 +1,15 @@
 //! Writes the current term's log on a dedicated thread. Records queued during one write are batched
 //! into the next. Between writes, the same thread reads the log back.
 
-use super::{DiskUpdate, InitialState};
+use super::InitialState;
 use qlog::{Cluster, Format, OpenError, Storage};
 use quorum_arbiter::arbiter::{Ownership, Stage};
-use quorum_arbiter::internal::read_back::confirm_owner;
 use quorum_arbiter::log::{Claimed, ExpectedCluster, LogError};
-use quorum_arbiter::lun::internal::confirm_disk;
 use quorum_arbiter::lun::{Lun, LunStorage};
+use quorum_arbiter::read_back::confirm_owner;
 use quorum_core::database::Database;
-use quorum_core::disks::internal::{
-    damage_in, replayed_database, restore, verification_due, verify,
-};
 use quorum_core::disks::manager::{LogClaim, LogJob, LogUpdate, Replayed, TermLog};
+use quorum_core::disks::{damage_in, restore};
 use quorum_core::ids::Position;
 use quorum_core::times::Times;
 use quorum_core::update::{Bytes, Record};
@@ -68,56 +65,6 @@ impl std::fmt::Debug for WriterOrder {
 }
 
 impl Writer {
-    /// Starts the thread.
-    ///
-    /// # Errors
-    /// When the thread cannot be spawned.
-    pub fn start(
-        log_name: String,
-        times: Times,
-        node: u8,
-        notify: impl Fn(DiskUpdate) + Send + 'static,
-    ) -> io::Result<Self> {
-        let report = move |ticket, news| {
-            notify(match news {
-                LogUpdate::Opened {
-                    state,
-                    claims,
-                    incarnation,
-                } => DiskUpdate::Opened {
-                    database: state.database,
-                    incarnation,
-                    claims,
-                    ticket,
-                },
-                LogUpdate::Durable(upto) => DiskUpdate::Durable(upto),
-                LogUpdate::Full(first) => DiskUpdate::LogFull(first),
-                LogUpdate::Checkpointed(upto) => DiskUpdate::Checkpointed(upto),
-                LogUpdate::WantsCheckpoint => DiskUpdate::WantsCheckpoint,
-                LogUpdate::MarkSent => DiskUpdate::MarkSent,
-                LogUpdate::Ended(why) => DiskUpdate::LogEnded(why),
-                // The released `DiskUpdate` has no form for these.
-                LogUpdate::EpochClaimed(_)
-                | LogUpdate::CorruptReplica
-                | LogUpdate::Recent(_)
-                | LogUpdate::TestPassed
-                | LogUpdate::Verified
-                | LogUpdate::Damaged(_)
-                | LogUpdate::Repaired(_)
-                | LogUpdate::Unrecoverable(_)
-                | LogUpdate::ClaimFailed { .. } => return,
-                _ => return,
-            });
-        };
-        Self::for_slot(
-            log_name,
-            times,
-            node,
-            RivalReport::default(),
-            Box::new(report),
-        )
-    }
-
     /// Like `start`, for a disk that the quorum disk manager controls.
     pub(crate) fn for_slot(
         log_name: String,
@@ -250,8 +197,10 @@ impl Worker {
     fn wait_for_order(&mut self, inbox: &Receiver<WriterOrder>) -> Option<WriterOrder> {
         loop {
             if let Some(open) = &mut self.open {
-                let news = verify(&mut open.log, open.lun.is_hosted(), || open.since.elapsed());
-                self.report_updates(news);
+                let update = open
+                    .log
+                    .verify(open.lun.is_hosted(), || open.since.elapsed());
+                self.report_updates(update);
             }
             let Some(OpenLog { log, since, .. }) = &mut self.open else {
                 return inbox.recv().ok();
@@ -259,13 +208,13 @@ impl Worker {
             let idle = if log.wants_seal() {
                 SEAL_DELAY
             } else {
-                verification_due(log).saturating_sub(since.elapsed())
+                log.verification_due().saturating_sub(since.elapsed())
             };
             match inbox.recv_timeout(idle) {
                 Ok(order) => return Some(order),
                 Err(RecvTimeoutError::Timeout) => {
-                    let news = log.seal();
-                    self.report_updates(news);
+                    let update = log.seal();
+                    self.report_updates(update);
                 }
                 Err(RecvTimeoutError::Disconnected) => return None,
             }
@@ -317,7 +266,7 @@ impl Worker {
             failure = Some(match &opened {
                 Ok((_, log)) => LogUpdate::ClaimFailed {
                     why: "the write that claims the log failed".into(),
-                    read: replayed_database(log).cloned().map(Box::new),
+                    read: log.database().cloned().map(Box::new),
                 },
                 Err(why) => LogUpdate::ClaimFailed {
                     why: why.to_string(),
@@ -339,7 +288,7 @@ impl Worker {
                  node's service"
             );
             let refusal = self.rival.get_or_init(|| refusal).clone();
-            quorum_arbiter::arbiter::internal::forfeit(&right);
+            right.forfeit();
             return Err(refusal);
         }
         let Claimed { log, replay, .. } = claimed.map_err(|why| why.to_string())?;
@@ -374,21 +323,21 @@ impl Worker {
             return self.report_updates(TermLog::<LunStorage>::without_log(&job));
         };
         if matches!(job, LogJob::Repair(_))
-            && let Err(why) = confirm_disk(&open.lun)
+            && let Err(why) = open.lun.confirm_disk()
         {
             self.open = None;
             return self.report_updates([LogUpdate::Ended(why.to_string())]);
         }
-        let news = open
+        let update = open
             .log
             .perform(job, open.ownership.stage() >= Stage::Owner);
-        self.report_updates(news);
+        self.report_updates(update);
     }
 
-    fn report_updates(&mut self, news: impl IntoIterator<Item = LogUpdate>) {
+    fn report_updates(&mut self, update: impl IntoIterator<Item = LogUpdate>) {
         self.open.take_if(|open| open.log.has_ended());
-        for news in news {
-            (self.report)(self.ticket, news);
+        for update in update {
+            (self.report)(self.ticket, update);
         }
     }
 }

@@ -6,8 +6,8 @@ use super::Hosting;
 use crate::base::Context;
 use crate::base::schedule::{Topics, Wait};
 use quorum_arbiter::host::boot_id;
-use quorum_arbiter::internal::threads;
-use quorum_core::node::internal::FreshBoot;
+use quorum_arbiter::process::threads;
+use quorum_core::node::FreshBoot;
 use quorum_net::files;
 use std::path::Path;
 

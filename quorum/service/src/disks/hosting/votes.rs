@@ -7,7 +7,6 @@ use crate::disks::is_wwid;
 use quorum_arbiter::host::now;
 use quorum_core::arbitration::Mode;
 use quorum_core::membership::Role;
-use quorum_core::node::internal::Reporting;
 use quorum_core::placement::{Gap, NoQuorum, Votes};
 use quorum_core::views::{DiskPlace, DiskSet};
 use quorum_net::hosted::DiskName;

@@ -11,7 +11,6 @@ use quorum_api::requests::{Invitation, InviteWitness};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::change::{Verb, code};
-use quorum_core::level::Level;
 use quorum_core::views::check_name;
 use quorum_net::comms::InvitedJoiner;
 use quorum_net::hosted::Roster;
@@ -75,15 +74,6 @@ impl Hosting {
             let what = "SCSI-2 mode supports only one quorum disk, so a witness would have no vote";
             let next = "qctl config export   (to rebuild the cluster without a shared disk)";
             return ask.reply.fail(Problem::new(code::REFUSED, what, next));
-        }
-        if !self.hosts(cx).choice.is_chosen_by_owner()
-            && let Err(refusal) =
-                cluster.require_level(Level::THREE, "a witness beside shared disks")
-        {
-            let next = "qctl cluster upgrade";
-            return ask
-                .reply
-                .fail(Problem::new(refusal.code, refusal.text, next));
         }
         let addresses = record_port_addresses(&cx.seat);
         let open_for = Duration::from_millis(invite.for_ms);

@@ -1,6 +1,6 @@
 //! What a node reports about the content of its copies, so that the others can compare theirs.
 
-use quorum_core::copies::internal::{Content, LastRun, LogHistory};
+use quorum_core::copies::{Content, LastRun, LogHistory};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

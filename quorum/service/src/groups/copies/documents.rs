@@ -6,9 +6,8 @@ use crate::base::{Context, clock};
 use crate::groups::copies::Replication;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::DataCopy;
-use quorum_core::copies::internal::unaccepted_async_loss;
+use quorum_core::copies::unaccepted_async_loss;
 use quorum_core::kinds::TypeFacts;
-use quorum_core::level::Level;
 use quorum_core::views::{Group, Node};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -73,7 +72,7 @@ impl Replication {
         let leader = holder.and_then(|holder| self.current_report(cx, holder.number, &group.name));
         let mut warnings = report.warnings;
         if holder.is_some_and(|holder| holder.number == node.number) && report.leads.is_some() {
-            warnings.extend(missing_protection(cx, group));
+            warnings.extend(missing_protection(group));
         }
         let trouble = report.trouble.as_ref().filter(|_| is_named);
         let mut faults: Vec<String> = trouble.into_iter().cloned().chain(report.faults).collect();
@@ -159,19 +158,14 @@ impl Replication {
 
 /// Returns a warning if this group is not yet protected against faults such as a rolled-back or
 /// replaced copy.
-fn missing_protection(cx: &Context, group: &Group) -> Option<String> {
+fn missing_protection(group: &Group) -> Option<String> {
     let marks = &group.copies.as_ref()?.marks;
     let mut all = group.replicated();
     all.find(|one| TypeFacts::of(&one.kind).marks_copies() && !marks.contains_key(&one.name))?;
-    Some(match cx.node.views().cluster.has_level(Level::THREE) {
-        true => format!(
-            "a rolled-back or replaced copy cannot be detected until {} restarts or moves",
-            group.name
-        ),
-        false => "there is no protection against a rolled-back or replaced copy, or a manually \
-            started server, until you run: qctl cluster upgrade"
-            .to_owned(),
-    })
+    Some(format!(
+        "a rolled-back or replaced copy cannot be detected until {} restarts or moves",
+        group.name
+    ))
 }
 
 fn stale_since(group: &Group, node: &str) -> Option<u64> {

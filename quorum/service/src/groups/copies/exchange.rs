@@ -66,10 +66,10 @@ impl Replication {
         let report_requests = &mut self.report_requests;
         let mut due = Vec::new();
         for other in unknown {
-            let first = (other.life, at, FIRST_REQUEST_PAUSE);
+            let first = (other.incarnation, at, FIRST_REQUEST_PAUSE);
             let known = report_requests
                 .get(&other.node)
-                .filter(|one| one.0 == other.life);
+                .filter(|one| one.0 == other.incarnation);
             let (incarnation, due_at, pause) = known.copied().unwrap_or(first);
             if at >= due_at {
                 report_requests.insert(
@@ -128,5 +128,5 @@ impl Replication {
 }
 
 fn incarnation(cx: &Context, node: NodeNumber) -> Option<Incarnation> {
-    cx.node.peer(node)?.life
+    cx.node.peer(node)?.incarnation
 }

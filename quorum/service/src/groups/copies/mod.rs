@@ -31,14 +31,12 @@ use contents::{Contents, ReportedContent};
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
 use quorum_core::change::Verb;
-use quorum_core::copies::internal::{MoveLosses, first_entry, may_lose_partition};
-use quorum_core::copies::{Proposal, RemoteDataPresence, ReplicationContext};
+use quorum_core::copies::{
+    MoveLosses, Proposal, RemoteDataPresence, ReplicationContext, may_lose_partition,
+};
 use quorum_core::ids::{Incarnation, NodeNumber, Position};
-use quorum_core::internal::{ServicePart, ServiceRequests};
 use quorum_core::kinds::TypeFacts;
-use quorum_core::level::Level;
-use quorum_core::node::Answer;
-use quorum_core::node::internal::Reporting;
+use quorum_core::node::{Answer, ServicePart, ServiceRequests};
 use quorum_core::views::{self, Group};
 use quorum_core::{Instant, SharedMap};
 use quorum_resources::kinds::Place;
@@ -209,7 +207,7 @@ impl Replication {
             .clone()
             .filter(|_| is_assigned_here || !cx.node.has_left());
         duty.record.clone_from(&group.copies);
-        duty.epochs = cx.node.copy().database().epoch_history().clone();
+        duty.epochs = cx.node.replica().database().epoch_history().clone();
         duty.is_doubted = record.is_some_and(|record| record.predates_log_recovery(&views.cluster));
         duty.is_fresh = cx.node.lease().acts(at) || cx.node.has_left();
         let present = peers.iter().filter(|peer| peer.is_present);
@@ -229,7 +227,6 @@ impl Replication {
             .filter(is_answering)
             .map(|peer| peer.name.clone())
             .collect();
-        duty.keeps_marks = views.cluster.has_level(Level::THREE);
         duty.acks = group.replication.acks;
         let assignment = group.assignment.as_ref().map(|one| one.at.to_string());
         let primary = peers.iter().find(|peer| group.node() == Some(&peer.name));
@@ -238,7 +235,6 @@ impl Replication {
         let closed = primary.filter(|one| one.closed == assignment);
         let asked = primary.and_then(|one| one.asks.clone());
         let answer = |peer: &Peer| Some((peer.name.clone(), report(peer)?.answers.clone()?));
-        let first_level = record.map_or(Level::new(views.cluster.level), |one| one.first_level);
         let place = |resource: &views::Resource| {
             let mut place = Place::of_resource(
                 &cx.seat.name,
@@ -259,7 +255,9 @@ impl Replication {
             let is_named = record.is_some_and(|one| one.is_current_on(&peer.name));
             is_named && peer.is_present && report(peer).is_some_and(|one| one.is_restored)
         };
-        let first = record.and_then(first_entry).unwrap_or(Position::START);
+        let first = record
+            .and_then(|one| one.first_at)
+            .unwrap_or(Position::START);
         Some(WorkerInput {
             contents: peers.iter().map(contents).collect(),
             restored_on: peers.iter().find(is_restored).map(|one| one.name.clone()),
@@ -285,8 +283,7 @@ impl Replication {
                 is_confirmed: leading.is_some()
                     && closed.is_none()
                     && record.is_some_and(|one| one.is_current_on(&me.name)),
-                has_level_three: duty.keeps_marks,
-                keeps_earlier_defaults: first_level < Level::THREE,
+                keeps_earlier_defaults: record.is_some_and(|one| one.keeps_earlier_defaults),
                 is_strict: group.replication.is_strict,
                 me: self.peer(cx, group, me, at),
                 peers,

@@ -1,8 +1,8 @@
 //! Keeps a copy's [`Provenance`] across reboots.
 
-use quorum_core::copies::internal::Provenance;
+use quorum_core::copies::Provenance;
 use quorum_resources::kinds::standby::files;
-use scsi::internal::files::{Readers, create_for};
+use scsi::host::files::{Readers, create_for};
 use std::path::PathBuf;
 
 pub(super) struct ProvenanceFile {

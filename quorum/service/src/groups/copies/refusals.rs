@@ -7,29 +7,15 @@ use crate::groups::copies::Replication;
 use quorum_api::admin::Problem;
 use quorum_core::Instant;
 use quorum_core::change::{Verb, code};
-use quorum_core::level::Level;
 use std::time::Duration;
 
 /// A node reports a change of its copy within this time.
 const REPORT_DELAY_MAX: Duration = Duration::from_secs(3);
 
 impl Replication {
-    /// Refuses new copies while a member lacks support for replication, or a node that would keep a
-    /// copy is offline.
+    /// Refuses new copies while a node that would keep a copy is offline.
     pub(crate) fn may_replicate(&self, cx: &Context, only: &[String]) -> Result<(), Problem> {
         let members = cx.members();
-        // From level 2 on, a member without a report has only just joined.
-        let may_be_old = !cx.node.views().cluster.has_level(Level::TWO);
-        if may_be_old
-            && let Some(old) = members.iter().find(|node| !self.reports.contains_key(node))
-        {
-            let name = cx.name_of(*old);
-            let what = format!("{name} has not confirmed that its qctl can replicate data");
-            let next = format!(
-                "upgrade qctl on {name}; if that node has only just started, repeat the command instead"
-            );
-            return Err(Problem::new(code::REFUSED, what, next));
-        }
         let mut nodes = cx.node.views().nodes.values().filter(|node| {
             let is_allowed = only.is_empty() || only.contains(&node.name);
             is_allowed && !node.evicted && node.number != cx.me

@@ -1,7 +1,7 @@
 //! The report that a node sends to the other nodes about its copies of replicated data.
 
 use super::contents::Contents;
-use quorum_core::copies::internal::MoveLosses;
+use quorum_core::copies::MoveLosses;
 use quorum_resources::kinds::standby::Facts;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -13,10 +13,10 @@ use super::provenance_file::ProvenanceFile;
 use super::replica::one_line;
 use super::worker_input::WorkerInput;
 use data_encoding::HEXLOWER;
-use quorum_core::copies::internal::{
-    Circumstances, Comparison, Content, Provenance, pending_refill, set_circumstances,
+use quorum_core::copies::{
+    Circumstances, Comparison, Content, Data, Inspection, Lineage, LocalCopyState, Phase,
+    Provenance, Role,
 };
-use quorum_core::copies::{Data, Inspection, Lineage, LocalCopyState, Phase, Role};
 use quorum_core::ids::Position;
 use quorum_core::kinds::TypeFacts;
 use quorum_net::random;
@@ -173,7 +173,9 @@ impl ResourceCopy {
     /// Returns the pending request to replace this copy's data, if any.
     fn pending_refill(&self, input: &WorkerInput) -> Option<u64> {
         let done = files::read(&self.state_dir.join("refilled"));
-        pending_refill(&input.duty, done.and_then(|text| text.parse().ok()))
+        input
+            .duty
+            .pending_refill(done.and_then(|text| text.parse().ok()))
     }
 
     /// Records that the copy now belongs to the group's current history.
@@ -271,7 +273,7 @@ impl ResourceCopy {
             .collect();
         let is_offered = input.closed_keys.0.contains_key(resource) && !is_due;
         copy.closed_primary = input.lineage(resource).filter(|_| is_offered);
-        set_circumstances(&mut copy, self.circumstances(input, &observed));
+        copy.circumstances = self.circumstances(input, &observed);
         self.provenance.set(Provenance::after(&input.duty, &copy));
         let is_named = (input.duty.record.iter()).any(|one| one.is_current_on(&input.duty.me));
         if is_named || input.duty.record.is_some() && matches!(role, Role::Follows(Some(_))) {

@@ -5,14 +5,14 @@ use super::{DiskEvent, awaits_only_release, paths, warn};
 use crate::base::Context;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
-use quorum_core::ids::Position;
-use quorum_core::resource::StorageAccess;
-use quorum_core::resource::internal::{
+use quorum_core::data_disks::{
     Chore, Holder, NodeId, Outages, Reach, Record, Update, chores, is_release_due, records,
     records_of, watches,
 };
+use quorum_core::ids::Position;
+use quorum_core::resource::StorageAccess;
 use quorum_core::views::Node;
-use quorum_resources::kinds::internal::GroupFence;
+use quorum_resources::kinds::GroupFence;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::thread::Builder;

@@ -5,9 +5,9 @@ use crate::base::Context;
 use crate::base::conditions::reported::teardown::Fault;
 use crate::base::node_faults::{NodeFault, Reporter};
 use crate::base::schedule::Wait;
-use quorum_core::internal::Probe;
+use quorum_core::conditions::Probe;
+use quorum_core::data_disks::records;
 use quorum_core::resource::StorageAccess;
-use quorum_core::resource::internal::records;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -1,6 +1,6 @@
 //! Reserves the data disks of this node's groups before their resources start, and releases them.
 //!
-//! `quorum_core::resource::internal` has the rules. Whatever may block runs on another thread:
+//! `quorum_core::data_disks` has the rules. Whatever may block runs on another thread:
 //!
 //! | file | thread |
 //! |---|---|
@@ -21,14 +21,14 @@ use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, clock, event_text};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
-use quorum_core::ids::Position;
-use quorum_core::level::Level;
-use quorum_core::resource::internal::{
-    Holdings, RELEASE_WAIT, Reach, Step, StepAnswer, StepId, Stepping, Update, attaches_disks,
-    groups_with_disks_on, may_reserve_itself, report_overdue_teardowns, resource_states,
-    set_reserving, sources_before, sources_of,
+use quorum_core::data_disks::{
+    Holdings, Reach, Update, attaches_disks, groups_with_disks_on, may_reserve_itself,
+    sources_before, sources_of,
 };
-use quorum_core::resource::{State, StorageAccess, Unit};
+use quorum_core::ids::Position;
+use quorum_core::resource::{
+    RELEASE_WAIT, State, Step, StepAnswer, StepId, Stepping, StorageAccess, Unit,
+};
 use quorum_core::views::Group;
 use run::{RunHandle, Task};
 use shared::Shared;
@@ -157,9 +157,6 @@ impl DataDisks {
     /// Gives a run to each group that is about to use disks, or has done so since before level 4.
     fn open_runs(&mut self, cx: &Context) {
         let views = cx.node.views();
-        if !views.cluster.has_level(Level::FOUR) {
-            return;
-        }
         let own_name = cx.name_of(cx.me);
         for group in groups_with_disks_on(views, &own_name) {
             let Some(assignment) = group.assignment.as_ref().filter(|one| !one.released) else {
@@ -196,7 +193,7 @@ impl DataDisks {
         for (name, run) in &mut self.runs {
             if !std::mem::replace(&mut run.delays_stop, true) {
                 self.releasing.remove(name);
-                set_reserving(&mut cx.node, clock(), name, true);
+                cx.node.set_reserving(clock(), name, true);
                 has_changed = true;
             }
             let mut access = cx.node.storage_access(now(), name, run.assignment);
@@ -212,7 +209,7 @@ impl DataDisks {
             } else if !is_dirty {
                 continue;
             }
-            let states = resource_states(&cx.node, name);
+            let states = cx.node.resource_states(name);
             let states = states.map(|(name, state)| (name.clone(), state.clone()));
             if self.shared.set_rights(name, run.access, states.collect()) {
                 run.send(Task::Check);
@@ -241,7 +238,7 @@ impl DataDisks {
         };
         let done = Vec::from_iter(self.releasing.extract_if(.., is_done));
         for (group, _) in &done {
-            set_reserving(&mut cx.node, clock(), group, false);
+            cx.node.set_reserving(clock(), group, false);
         }
         let overdue = self.runs.iter().filter(|(group, run)| {
             run.access == StorageAccess::Ended && !self.releasing.contains_key(*group)
@@ -253,7 +250,7 @@ impl DataDisks {
                 has_changed |= cx.node.answer_step(clock(), &id, StepAnswer::Done);
             }
         }
-        report_overdue_teardowns(&mut cx.node, clock(), overdue) || has_changed
+        cx.node.report_overdue_teardowns(clock(), overdue) || has_changed
     }
 }
 
@@ -287,11 +284,9 @@ fn needs_disks(cx: &Context, unit: &Unit) -> bool {
     let views = cx.node.views();
     let group = views.groups.get(&unit.group);
     let found = group.and_then(|group| Some((group, group.resources.get(&unit.resource)?)));
-    views.cluster.has_level(Level::FOUR)
-        && found.is_some_and(|(group, one)| {
-            !sources_of(views, group, one).is_empty()
-                || !sources_before(views, group, one).is_empty()
-        })
+    found.is_some_and(|(group, one)| {
+        !sources_of(views, group, one).is_empty() || !sources_before(views, group, one).is_empty()
+    })
 }
 
 /// Returns whether stopping `unit` disconnects disks that its stopping group has finished with.
@@ -318,7 +313,10 @@ fn awaits_only_release(cx: &Context, group: &str, assignment: Position) -> bool 
     let steps = cx.node.running_steps(group, Step::Release);
     let waits = |name: &String| steps.iter().any(|id| id.unit.resource == *name);
     steps.iter().any(|id| id.unit.assignment == assignment)
-        && resource_states(&cx.node, group).all(|(name, state)| is_down(state) || waits(name))
+        && cx
+            .node
+            .resource_states(group)
+            .all(|(name, state)| is_down(state) || waits(name))
 }
 
 const fn is_down(state: &State) -> bool {
@@ -329,7 +327,7 @@ fn disk_users<'a>(
     cx: &'a Context,
     group: &'a Group,
 ) -> impl Iterator<Item = (&'a String, &'a State)> {
-    resource_states(&cx.node, &group.name).filter(|(name, _)| {
+    cx.node.resource_states(&group.name).filter(|(name, _)| {
         let resource = group.resources.get(*name);
         resource.is_some_and(|one| !sources_of(cx.node.views(), group, one).is_empty())
     })

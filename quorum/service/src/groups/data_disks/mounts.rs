@@ -1,21 +1,18 @@
 //! Records the first mount of each file system, and keeps later starts from formatting it.
 
 use crate::base::Context;
-use quorum_core::level::Level;
-use quorum_core::resource::internal::{
-    Update, asks_for_format, first_mount, groups_with_disks_on, resource_states, was_mounted,
-};
+use quorum_core::data_disks::{Update, asks_for_format, first_mount, groups_with_disks_on};
 use quorum_core::resource::{State, Unit};
-use quorum_resources::kinds::Outcome;
-use quorum_resources::kinds::internal::Store;
+use quorum_resources::kinds::{Outcome, Store};
 
 /// Returns the changes that record the first mounts on this node.
 pub(super) fn first_mounts(cx: &Context) -> Vec<Update> {
     let views = cx.node.views();
     let updates = groups_with_disks_on(views, &cx.name_of(cx.me)).flat_map(|group| {
-        resource_states(&cx.node, &group.name)
+        cx.node
+            .resource_states(&group.name)
             .filter(|(_, state)| **state == State::Online)
-            .filter_map(move |(name, _)| first_mount(views, group, group.resources.get(name)?))
+            .filter_map(move |(name, _)| first_mount(group, group.resources.get(name)?))
     });
     updates.collect()
 }
@@ -25,13 +22,8 @@ pub(super) fn inform_worker(cx: &Context, store: &Store, unit: &Unit) -> Outcome
     let views = cx.node.views();
     let group = views.groups.get(&unit.group);
     let found = group.and_then(|group| Some((group, group.resources.get(&unit.resource)?)));
-    let Some((group, resource)) = found.filter(|(_, one)| asks_for_format(one)) else {
+    let Some((_, resource)) = found.filter(|(_, one)| asks_for_format(one)) else {
         return Ok(());
     };
-    let was_mounted = was_mounted(views, group, resource);
-    // Below level 5, this run's own record hides the earlier one from a restart.
-    if was_mounted || views.cluster.has_level(Level::FIVE) {
-        store.set_mounted(unit, was_mounted)?;
-    }
-    Ok(())
+    store.set_mounted(unit, resource.was_mounted)
 }

@@ -4,12 +4,9 @@ use super::DiskEvent;
 use super::shared::{Shared, SharedState};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
+use quorum_core::data_disks::{Disk, Reach, lost_disk_wait, records};
 use quorum_core::resource::StorageAccess;
-use quorum_core::resource::internal::{Disk, Reach, lost_disk_wait, records};
-use quorum_resources::kinds::Trouble;
-use quorum_resources::kinds::internal::{
-    PathTable, device_events, fail_queued_writes, failed_maps,
-};
+use quorum_resources::kinds::{PathTable, Trouble, device_events, fail_queued_writes, failed_maps};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};

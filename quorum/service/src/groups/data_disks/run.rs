@@ -5,15 +5,12 @@ use super::shared::{RunState, Shared};
 use super::verifying::Verification;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
+use quorum_core::data_disks::{Holdings, Reach, Source, Update, fault, records_of, sources_of};
 use quorum_core::ids::Position;
-use quorum_core::resource::internal::{
-    Holdings, Reach, Source, StepId, Update, fault, records_of, sources_of,
-};
-use quorum_core::resource::{State, StorageAccess};
+use quorum_core::resource::{State, StepId, StorageAccess};
 use quorum_core::views::{Group, Resource, Views};
-use quorum_resources::kinds::Place;
-use quorum_resources::kinds::internal::{
-    Members, Phase, device_events, guest_fingerprint, is_unused, remove_mappings,
+use quorum_resources::kinds::{
+    Members, Phase, Place, device_events, guest_fingerprint, is_unused, remove_mappings,
     source_fingerprint,
 };
 use std::collections::{BTreeMap, BTreeSet};

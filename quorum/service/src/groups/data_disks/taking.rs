@@ -11,14 +11,13 @@ use super::chores::RESEND_INTERVAL;
 use super::run::Run;
 use super::verifying::describe_gap;
 use quorum_arbiter::host::now;
-use quorum_core::level::Level;
-use quorum_core::resource::StorageAccess;
-use quorum_core::resource::internal::{
-    Disk, HeldDisk, Mismatch, Policy, Record, Source, StepId, Traits, check_claim, records_of,
+use quorum_core::data_disks::{
+    Disk, HeldDisk, Mismatch, Policy, Record, Source, Traits, check_claim, records_of,
     sources_before, sources_of,
 };
+use quorum_core::resource::{StepId, StorageAccess};
 use quorum_core::views::{Group, Resource, Views};
-use quorum_resources::kinds::internal::{
+use quorum_resources::kinds::{
     GroupFence, Phase, check_mountable, foreign_use, in_parallel, members, remove_mappings,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -380,12 +379,10 @@ impl Run {
             };
             let held = self.holdings.disks.entry(disk.wwid.clone()).or_insert(new);
             held.sources.extend(sources.iter().cloned());
-            // An owner of version 0.1.4 drops the traits, and would be asked for ever.
-            let has_changed = held.traits.replace(traits.clone()) != held.traits;
-            is_outdated |= (has_changed || views.cluster.has_level(Level::FIVE))
-                && held
-                    .record(&views)
-                    .is_some_and(|record| record.traits != held.traits);
+            held.traits = Some(traits.clone());
+            is_outdated |= held
+                .record(&views)
+                .is_some_and(|record| record.traits != held.traits);
             wanted.push(held.clone());
         }
         self.save()?;

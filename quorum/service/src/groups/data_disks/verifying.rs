@@ -8,12 +8,10 @@ use super::run::{INSPECTION_INTERVAL, RECHECK_DELAY, Run};
 use crate::base::conditions::reported::data_path::Fault;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
-use quorum_core::resource::internal::Policy;
+use quorum_core::data_disks::Policy;
 use quorum_core::views::{Group, Views};
-use quorum_resources::kinds::internal::{
-    FenceGap, PathFindings, Upkeep, connected_paths, in_parallel,
-};
-use scsi::disk::internal::PathState;
+use quorum_resources::kinds::{FenceGap, PathFindings, Upkeep, connected_paths, in_parallel};
+use scsi::disk::PathState;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The state of these checks.

@@ -9,11 +9,12 @@ use super::{
 use crate::base::evidence::{Evidence, Probes};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
-use quorum_core::internal::Probe;
+use quorum_core::conditions::Probe;
 use quorum_core::kinds::TypeFacts;
 use quorum_core::views::Views;
-use quorum_resources::kinds::internal::{Finding, rehearse};
-use quorum_resources::kinds::{HostFacts, Outcome, Prerequisite, Trouble, open, prerequisite_dirs};
+use quorum_resources::kinds::{
+    Finding, HostFacts, Outcome, Prerequisite, Trouble, open, prerequisite_dirs, rehearse,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;

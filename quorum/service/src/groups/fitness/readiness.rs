@@ -1,10 +1,9 @@
 //! Condenses the findings about resources into what this node reports about their groups.
 
 use crate::base::conditions::reported::standby::{Fault, Readiness};
-use quorum_core::resource::internal::records_of;
+use quorum_core::data_disks::records_of;
 use quorum_core::views::Views;
-use quorum_resources::kinds::Place;
-use quorum_resources::kinds::internal::Finding;
+use quorum_resources::kinds::{Finding, Place};
 use std::cmp::Reverse;
 
 pub(super) fn summarize(views: &Views, mut findings: Vec<(&Place, &Finding)>) -> Readiness {

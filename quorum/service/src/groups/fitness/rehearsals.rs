@@ -4,7 +4,7 @@ use super::plain_programs::LOOKUPS_MAX;
 use super::{Candidate, place_of, possible_resources};
 use quorum_core::kinds::TypeFacts;
 use quorum_core::views::Views;
-use quorum_resources::kinds::internal::has_rehearsal;
+use quorum_resources::kinds::has_rehearsal;
 use quorum_resources::launch;
 use std::collections::BTreeMap;
 

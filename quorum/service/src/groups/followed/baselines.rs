@@ -1,9 +1,9 @@
 //! The files that hold the baselines. One must not outlive its resource's `follows`, because a
 //! later resource of the same name would replace the local files without saving them.
 
-use quorum_arbiter::internal::threads;
+use quorum_arbiter::process::threads;
 use quorum_core::views::Views;
-use scsi::internal::files::create_dirs;
+use scsi::host::files::create_dirs;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::{fs, io};

@@ -12,7 +12,6 @@ use quorum_core::change::{Setting, Verb};
 use quorum_core::database::Database;
 use quorum_core::guest::Notice;
 use quorum_core::ids::Position;
-use quorum_core::node::internal::Reporting;
 use quorum_core::views::Subset;
 use std::collections::{BTreeMap, HashMap};
 use std::mem::{Discriminant, discriminant};
@@ -50,7 +49,7 @@ impl Guests {
     /// Starts watching guests. Called before the node's first state report, because that report
     /// must already list any manually started guests.
     pub(crate) fn start_watching(&mut self, cx: &mut Context) {
-        self.watch_guests(cx, cx.node.copy().position());
+        self.watch_guests(cx, cx.node.replica().position());
         if self.watched.is_some() {
             self.on_report(
                 cx,
@@ -61,7 +60,7 @@ impl Guests {
 
     /// Passes the database changes since position `before` to the libvirt watcher.
     pub(crate) fn watch_guests(&mut self, cx: &mut Context, before: Position) {
-        let replica = cx.node.copy();
+        let replica = cx.node.replica();
         let (watch, database) = self.watched.take().unzip();
         if let Some((database, records)) = database.zip(replica.records_after(before)) {
             let deleted = returning::deleted_guest_groups(&database, records);
@@ -205,7 +204,7 @@ impl Guests {
 fn guest_snapshot(cx: &Context) -> Snapshot {
     let node = cx.node.name_of(cx.me).unwrap_or(&cx.seat.own_name);
     Snapshot {
-        views: cx.node.copy().database().views().clone(),
+        views: cx.node.replica().database().views().clone(),
         cluster: cx.seat.name.clone(),
         node: node.to_owned(),
     }

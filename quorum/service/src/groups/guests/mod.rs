@@ -21,17 +21,14 @@ use crate::base::conditions::{Condition, GroupDetails};
 use crate::base::event_text::new_event;
 use quorum_api::documents::{Resource, Room};
 use quorum_api::extensible::Fields;
+use quorum_core::foreign_guests::{missing_from, sighted_guests};
 use quorum_core::guest::Notice;
-use quorum_core::guest::internal::{missing_from, sighted_guests};
-use quorum_core::level::Level;
 use quorum_core::migration::{Stage, Step, group_of_side};
-use quorum_core::node::Node;
-use quorum_core::node::internal::{Endpoint, Reporting};
-use quorum_core::placement::internal::Facts;
-use quorum_core::placement::used_capacity;
-use quorum_core::resource::News;
+use quorum_core::node::{Endpoint, Node};
+use quorum_core::placement::{Facts, used_capacity};
+use quorum_core::resource::ResourceUpdate;
 use quorum_core::views::{self, Group, Size, Subset};
-use quorum_resources::kinds::internal::GuestRemark;
+use quorum_resources::kinds::GuestRemark;
 use std::collections::BTreeMap;
 
 /// Memory reserved for the host, in MiB, in addition to a sixteenth of its total.
@@ -59,7 +56,7 @@ pub(crate) fn tracks_capacity(node: &Node) -> bool {
     groups.any(|group| group.size != Size::default())
 }
 
-pub(crate) fn node_capacity_usage(node: &Node, seen: &Facts<'_>, one: &views::Node) -> Room {
+pub(crate) fn node_capacity_usage(node: &Node, seen: &Facts, one: &views::Node) -> Room {
     let (all, taken) = (seen.capacity(one), used_capacity(node.views(), &one.name));
     Room::from(Fields::<Room> {
         memory_mib: all.memory,
@@ -92,19 +89,16 @@ pub(crate) fn migration_status(node: &Node, group: &Group) -> Option<String> {
         Stage::Quiet => "its other resources are stopping",
         Stage::Copy => progress.as_deref().unwrap_or("the transfer is starting"),
         Stage::Cancel | Stage::Resume => "the migration is being aborted",
-        Stage::Switched | _ => return None,
+        Stage::Switched => return None,
     };
     Some(format!(", and is moving live to {}: {how}", open.to))
 }
 
 /// Returns the guest notices that make the cluster unhealthy, and the guests that no node reports.
-pub(crate) fn conditions(node: &Node, seen: &Facts<'_>) -> Vec<Condition> {
+pub(crate) fn conditions(node: &Node, seen: &Facts) -> Vec<Condition> {
     let (views, mut found) = (node.views(), Vec::new());
     for group in views.groups_in(Subset::WithGuest) {
-        for (notice, can_adopt) in [
-            (Notice::Foreign, views.cluster.has_level(Level::FOUR)),
-            (Notice::Fault, false),
-        ] {
+        for (notice, can_adopt) in [(Notice::Foreign, true), (Notice::Fault, false)] {
             for (node, why) in seen.notices(notice, &group.name) {
                 let (node, why) = (node.to_owned(), why.to_owned());
                 let details = if can_adopt {
@@ -133,7 +127,7 @@ pub(crate) fn conditions(node: &Node, seen: &Facts<'_>) -> Vec<Condition> {
 
 /// Appends the nodes' warnings to the status message of the group's first guest.
 pub(crate) fn add_warnings(
-    seen: &Facts<'_>,
+    seen: &Facts,
     group: &Group,
     resources: &mut BTreeMap<String, Resource>,
 ) {
@@ -156,10 +150,10 @@ pub(crate) fn add_warnings(
 
 /// Logs the events of a migration. Returns `false` if the update is not about a migration
 /// endpoint.
-pub(crate) fn report_migration(cx: &Context, news: &News) -> bool {
-    let endpoint = group_of_side(news.group());
-    let (group, node) = (endpoint.unwrap_or(news.group()), cx.name_of(cx.me));
-    let text = if let News::Says(unit, text) = news {
+pub(crate) fn report_migration(cx: &Context, update: &ResourceUpdate) -> bool {
+    let endpoint = group_of_side(update.group());
+    let (group, node) = (endpoint.unwrap_or(update.group()), cx.name_of(cx.me));
+    let text = if let ResourceUpdate::Says(unit, text) = update {
         let leaving = || endpoint.map(|_| format!("{group} is leaving {node}: {text}"));
         let is_due = |seconds: u64| {
             seconds < PROGRESS_EVENT_INTERVAL_S || seconds.is_multiple_of(PROGRESS_EVENT_INTERVAL_S)
@@ -180,7 +174,9 @@ pub(crate) fn report_migration(cx: &Context, news: &News) -> bool {
             }
             GuestRemark::Progress(_) | GuestRemark::Finished | GuestRemark::Cleared => None,
         }
-    } else if let (Some(_), News::Failed(_, why) | News::Failing(_, why)) = (endpoint, news) {
+    } else if let (Some(_), ResourceUpdate::Failed(_, why) | ResourceUpdate::Failing(_, why)) =
+        (endpoint, update)
+    {
         Some(format!(
             "a migration step of {group} failed on {node} and is being retried: {why}"
         ))

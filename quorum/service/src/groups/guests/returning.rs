@@ -11,7 +11,7 @@ use quorum_core::guest::ORIGIN;
 use quorum_core::update::Record;
 use quorum_core::views::Group;
 use quorum_resources::kinds::vm::{self, Definition};
-use scsi::internal::files::{Readers, create_dirs, create_for};
+use scsi::host::files::{Readers, create_dirs, create_for};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -21,7 +21,7 @@ const DELETED_GUESTS_DIR: &str = "deleted-guests";
 fn effects(record: &Record) -> &[Effect] {
     match &record.transaction().what {
         TransactionPayload::Change(effects) | TransactionPayload::Epoch { effects, .. } => effects,
-        TransactionPayload::Refusal(_) | _ => &[],
+        TransactionPayload::Refusal(_) => &[],
     }
 }
 

@@ -13,13 +13,12 @@
 use super::image_history;
 use super::image_history::Groups;
 use crate::base::evidence::Probes;
-use quorum_core::guest::Notice;
-use quorum_core::guest::internal::{
+use quorum_core::conditions::Probe;
+use quorum_core::foreign_guests::{
     Image, Process, Update, due_updates, foreign_images, is_departure_logged, missing_from,
 };
+use quorum_core::guest::Notice;
 use quorum_core::ids::Position;
-use quorum_core::internal::Probe;
-use quorum_core::level::Level;
 use quorum_core::views::{Group, Resource, Views};
 use quorum_resources::kinds::Place;
 use quorum_resources::kinds::vm::{
@@ -275,7 +274,6 @@ impl Watcher {
             let task = Task {
                 place,
                 running: guest.running().map(str::to_owned),
-                may_record: known.views.cluster.has_level(Level::THREE),
                 is_at_rest: !group.held && !present.released && group.migration.is_none(),
                 claimed: self.claimed_disks(&known.views, &group.name),
             };
@@ -390,7 +388,7 @@ impl Watcher {
         }
         let views = &known.views;
         let me = views.nodes.get(&known.node);
-        let Some(me) = me.filter(|_| views.cluster.has_level(Level::FOUR)) else {
+        let Some(me) = me else {
             return;
         };
         // This comes second, so that a process is never reported as ended when it has migrated.

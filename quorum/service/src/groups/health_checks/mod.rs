@@ -22,7 +22,7 @@ use program::ProgramRunner;
 use quorum_arbiter::host::node_files::Places;
 use quorum_core::health_check::CheckOutput;
 use quorum_core::node::Node;
-use quorum_core::resource::{News, Unit};
+use quorum_core::resource::{ResourceUpdate, Unit};
 use quorum_resources::kinds::Place;
 use readiness::ReadinessFiles;
 pub(crate) use results::{CheckResult, Results};
@@ -86,7 +86,7 @@ impl Resources {
                 // Without a pending start, the event would be dropped as a repetition.
                 let name = (unit.group.clone(), unit.resource.clone());
                 self.pending_since.entry(name).or_insert(cx.started);
-                report_resource_event(cx, self, &News::Online(unit));
+                report_resource_event(cx, self, &ResourceUpdate::Online(unit));
             }
             CheckOutput::Failed {
                 unit,
@@ -95,8 +95,8 @@ impl Resources {
                 interval,
             } => {
                 self.fitness.on_group_failure(&unit.group);
-                let news = News::Failing(unit, why);
-                let Some((_, mut event)) = event_text::resource_event(&news, &cx.name_of(cx.me))
+                let update = ResourceUpdate::Failing(unit, why);
+                let Some((_, mut event)) = event_text::resource_event(&update, &cx.name_of(cx.me))
                 else {
                     return;
                 };

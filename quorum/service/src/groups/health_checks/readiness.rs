@@ -5,7 +5,7 @@ use crate::groups::monitors::units::{parse_tag, tag_of};
 use quorum_core::health_check::Readiness;
 use quorum_core::resource::Unit;
 use quorum_net::files;
-use scsi::internal::files::{create_dirs, write_public};
+use scsi::host::files::{create_dirs, write_public};
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;

@@ -17,7 +17,7 @@
 use super::links::{ConnectedMonitors, socket_in};
 use quorum_arbiter::host::now;
 use quorum_arbiter::host::realtime::make_thread_preferred;
-use quorum_arbiter::internal::{descriptors, periodic};
+use quorum_arbiter::process::{descriptors, periodic};
 use quorum_core::Instant;
 use quorum_core::times::ClusterTimes;
 use quorum_resources::monitor::{State, Status, outside};

@@ -22,7 +22,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 pub(super) enum LinkEvent {
     Connected(Client),
     Unreachable(String),
-    News(MonitorUpdate),
+    ResourceUpdate(MonitorUpdate),
 }
 
 /// An event with the monitor's name and the connection's number.
@@ -138,9 +138,10 @@ impl Links {
             .name("monitor".into())
             .spawn(move || {
                 std::thread::sleep(after);
-                let (news_to, news_of) = (Arc::clone(&to), of.clone());
-                let on_update =
-                    move |news| news_to((news_of.clone(), number, LinkEvent::News(news)));
+                let (updates_to, update_of) = (Arc::clone(&to), of.clone());
+                let on_update = move |update| {
+                    updates_to((update_of.clone(), number, LinkEvent::ResourceUpdate(update)));
+                };
                 let connected = Client::launch(&program, &socket, on_update);
                 to((
                     of,

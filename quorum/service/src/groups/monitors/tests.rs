@@ -11,7 +11,7 @@ use crate::base::evidence::Probes;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::{Epoch, Mode, Position};
-use quorum_core::resource::{Found, News, Order, Unit};
+use quorum_core::resource::{Found, Order, ResourceUpdate, Unit};
 use quorum_core::times::{ClusterTimes, Profile};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
@@ -91,9 +91,9 @@ impl Fixture {
         }
     }
 
-    fn next_update(&self) -> News {
+    fn next_update(&self) -> ResourceUpdate {
         match self.next_event() {
-            MonitorEvent::News(news) => news,
+            MonitorEvent::ResourceUpdate(update) => update,
             other => panic!("{other:?}"),
         }
     }
@@ -213,14 +213,14 @@ fn lost_connection_stops_no_unit_and_missed_orders_are_resent() {
     line.reply_to_list(Some("running"));
     line.acknowledge("stop");
     line.report_state("ended");
-    let news = fixture.next_update();
-    let news = match news {
+    let update = fixture.next_update();
+    let update = match update {
         // The supervisor may have handled the command after it received the monitor's resource
         // list.
-        News::Online(_) => fixture.next_update(),
-        news => news,
+        ResourceUpdate::Online(_) => fixture.next_update(),
+        update => update,
     };
-    assert_eq!(news, News::Offline(web()));
+    assert_eq!(update, ResourceUpdate::Offline(web()));
 }
 
 #[test]
@@ -235,7 +235,7 @@ fn group_that_misses_its_thaw_deadline_is_reported_frozen_again() {
     fixture.monitors.send_order(thaw());
     // The keeper process receives the thaw too late, and reports nothing.
     line.acknowledge("thaw");
-    let frozen = News::Frozen(web().group, web().assignment);
+    let frozen = ResourceUpdate::Frozen(web().group, web().assignment);
     assert_eq!(fixture.next_update(), frozen);
 }
 
@@ -254,7 +254,7 @@ fn unit_starts_once_its_previous_incarnation_is_gone() {
     line.acknowledge("start");
     line.report_state("running");
     assert!(matches!(fixture.next_event(), MonitorEvent::Found(found) if found.is_empty()));
-    assert_eq!(fixture.next_update(), News::Online(web()));
+    assert_eq!(fixture.next_update(), ResourceUpdate::Online(web()));
 }
 
 #[test]
@@ -264,12 +264,12 @@ fn stop_of_an_exited_unit_gets_its_own_offline_report() {
     line.reply_to_list(Some("running"));
     assert!(matches!(fixture.next_event(), MonitorEvent::Found(_)));
     line.report_state("clearing");
-    assert!(matches!(fixture.next_update(), News::Failing(..)));
+    assert!(matches!(fixture.next_update(), ResourceUpdate::Failing(..)));
     line.report_state("ended");
-    assert_eq!(fixture.next_update(), News::Cleared(web()));
+    assert_eq!(fixture.next_update(), ResourceUpdate::Cleared(web()));
     let stop = Order::Stop(web(), Duration::from_secs(1));
     fixture.monitors.send_order(stop);
-    assert_eq!(fixture.next_update(), News::Offline(web()));
+    assert_eq!(fixture.next_update(), ResourceUpdate::Offline(web()));
 }
 
 #[test]
@@ -283,9 +283,9 @@ fn a_stop_that_is_forced_freezes_no_other_resource_of_the_group() {
     line.acknowledge("stop");
     line.report_state("frozen");
     line.report_state("killing");
-    assert!(matches!(fixture.next_update(), News::Silent(unit, _) if unit == web()));
+    assert!(matches!(fixture.next_update(), ResourceUpdate::Silent(unit, _) if unit == web()));
     line.report_state("ended");
-    assert_eq!(fixture.next_update(), News::Offline(web()));
+    assert_eq!(fixture.next_update(), ResourceUpdate::Offline(web()));
 }
 
 #[test]
@@ -296,11 +296,11 @@ fn frozen_group_is_reported_as_ending_before_its_cleanup() {
     assert!(matches!(fixture.next_event(), MonitorEvent::Found(_)));
     let end = Order::End(web().group, web().assignment);
     fixture.monitors.send_order(end);
-    let ending = News::Ending(web().group, web().assignment);
+    let ending = ResourceUpdate::Ending(web().group, web().assignment);
     assert_eq!(fixture.next_update(), ending);
     line.acknowledge("kill");
     line.report_state("ended");
-    let ended = News::Ended(web().group, web().assignment);
+    let ended = ResourceUpdate::Ended(web().group, web().assignment);
     assert_eq!(fixture.next_update(), ended);
 }
 
@@ -314,5 +314,5 @@ fn frozen_earlier_incarnation_is_killed_before_a_new_start() {
     line.acknowledge("kill");
     line.acknowledge("start");
     line.report_state("running");
-    assert_eq!(fixture.next_update(), News::Online(web()));
+    assert_eq!(fixture.next_update(), ResourceUpdate::Online(web()));
 }

@@ -9,9 +9,8 @@ use super::units::tag_of;
 use super::{LastOrder, MonitorEvent, STOP_TIMED_OUT, Supervisor, TrackedUnit};
 use quorum_arbiter::host::now;
 use quorum_core::ids::Position;
-use quorum_core::resource::News;
-use quorum_resources::kinds::CANNOT_RUN_HERE;
-use quorum_resources::kinds::internal::describe_exit;
+use quorum_core::resource::ResourceUpdate;
+use quorum_resources::kinds::{CANNOT_RUN_HERE, describe_exit};
 use quorum_resources::monitor::{State as MonitorState, Status};
 use std::path::Path;
 
@@ -41,7 +40,10 @@ impl Supervisor {
                 *until = now() + *within;
             }
             let text = status.said.clone().unwrap_or_default();
-            (self.emit)(MonitorEvent::News(News::Says(tracked.unit.clone(), text)));
+            (self.emit)(MonitorEvent::ResourceUpdate(ResourceUpdate::Says(
+                tracked.unit.clone(),
+                text,
+            )));
         }
         let (group, assignment) = (tracked.unit.group.clone(), tracked.unit.assignment);
         let is_silent = status.is_silent != Some(false);
@@ -58,8 +60,8 @@ impl Supervisor {
             _ => false,
         };
         if is_killed {
-            let news = News::Silent(tracked.unit.clone(), STOP_TIMED_OUT.into());
-            (self.emit)(MonitorEvent::LogOnly(news));
+            let update = ResourceUpdate::Silent(tracked.unit.clone(), STOP_TIMED_OUT.into());
+            (self.emit)(MonitorEvent::LogOnly(update));
         }
         let was_dying =
             std::mem::replace(&mut tracked.is_dying, status.state == MonitorState::Killing);
@@ -72,7 +74,9 @@ impl Supervisor {
                 let is_ready =
                     tracked.last_order == LastOrder::Run && status.is_ready != Some(false);
                 if is_ready && tracked.starting.take().is_some() {
-                    (self.emit)(MonitorEvent::News(News::Online(tracked.unit.clone())));
+                    (self.emit)(MonitorEvent::ResourceUpdate(ResourceUpdate::Online(
+                        tracked.unit.clone(),
+                    )));
                 }
                 self.on_unit_thawed(group, assignment);
             }
@@ -80,7 +84,9 @@ impl Supervisor {
                 if tracked.last_order == LastOrder::Run && status.is_ready != Some(false) =>
             {
                 tracked.starting = None;
-                (self.emit)(MonitorEvent::News(News::Online(tracked.unit.clone())));
+                (self.emit)(MonitorEvent::ResourceUpdate(ResourceUpdate::Online(
+                    tracked.unit.clone(),
+                )));
             }
             // The unit is about to be killed, while the rest of its group keeps running.
             MonitorState::Frozen
@@ -90,17 +96,19 @@ impl Supervisor {
             }
             MonitorState::Frozen => {
                 tracked.frozen = true;
-                (self.emit)(MonitorEvent::News(News::Frozen(group, assignment)));
+                (self.emit)(MonitorEvent::ResourceUpdate(ResourceUpdate::Frozen(
+                    group, assignment,
+                )));
             }
             MonitorState::Killing if tracked.last_order == LastOrder::Stop && is_silent => {
                 // A command that exits in time can leave helpers behind, as podman does.
                 let is_in_time = !tracked.is_forced && tracked.stop_by.is_some_and(|at| now() < at);
                 (tracked.has_leftovers, tracked.is_forced) = (true, false);
-                let news = News::Silent(tracked.unit.clone(), STOP_TIMED_OUT.into());
+                let update = ResourceUpdate::Silent(tracked.unit.clone(), STOP_TIMED_OUT.into());
                 (self.emit)(if is_in_time {
-                    MonitorEvent::Unlogged(news)
+                    MonitorEvent::Unlogged(update)
                 } else {
-                    MonitorEvent::News(news)
+                    MonitorEvent::ResourceUpdate(update)
                 });
             }
             MonitorState::Clearing { .. } => {
@@ -123,8 +131,7 @@ impl Supervisor {
             | MonitorState::Freezing
             | MonitorState::Stopping
             | MonitorState::Killing
-            | MonitorState::Other
-            | _ => {}
+            | MonitorState::Other => {}
         }
     }
 
@@ -140,10 +147,10 @@ impl Supervisor {
             tracked.last_order = LastOrder::Fail;
             let why = tracked.why.clone().unwrap_or_else(|| why.to_owned());
             let unit = unit.clone();
-            (self.emit)(MonitorEvent::News(if is_unfit {
-                News::Unfit(unit, why)
+            (self.emit)(MonitorEvent::ResourceUpdate(if is_unfit {
+                ResourceUpdate::Unfit(unit, why)
             } else {
-                News::Failing(unit, why)
+                ResourceUpdate::Failing(unit, why)
             }));
         }
         if was_frozen {
@@ -158,13 +165,13 @@ impl Supervisor {
         };
         let (unit, what) = (tracked.unit.clone(), what.to_owned());
         tracked.has_leftovers |= is_silent;
-        let news = if is_silent {
-            News::Silent(unit, what)
+        let update = if is_silent {
+            ResourceUpdate::Silent(unit, what)
         } else {
             // While clients can still reach the unit here, it must not start elsewhere.
-            News::Says(unit, what)
+            ResourceUpdate::Says(unit, what)
         };
-        (self.emit)(MonitorEvent::News(news));
+        (self.emit)(MonitorEvent::ResourceUpdate(update));
     }
 
     /// Handles a resource that is no longer frozen, because it is running again or has died.
@@ -173,7 +180,9 @@ impl Supervisor {
         let names = self.unit_names_of(&group, assignment);
         let mut units = names.iter().filter_map(|name| self.units.get(name));
         if !units.any(|tracked| tracked.frozen) {
-            (self.emit)(MonitorEvent::News(News::Thawed(group, assignment)));
+            (self.emit)(MonitorEvent::ResourceUpdate(ResourceUpdate::Thawed(
+                group, assignment,
+            )));
         }
     }
 
@@ -184,25 +193,27 @@ impl Supervisor {
         let is_last = self.unit_names_of(&group, assignment).is_empty();
         let was_frozen = tracked.frozen && tracked.last_order != LastOrder::End;
         if tracked.last_order == LastOrder::Run && is_unfit {
-            let news = News::Unfit(unit.clone(), why.to_owned());
-            (self.emit)(MonitorEvent::News(news));
-            return (self.emit)(MonitorEvent::News(News::Cleared(unit)));
+            let update = ResourceUpdate::Unfit(unit.clone(), why.to_owned());
+            (self.emit)(MonitorEvent::ResourceUpdate(update));
+            return (self.emit)(MonitorEvent::ResourceUpdate(ResourceUpdate::Cleared(unit)));
         }
-        let news = match tracked.last_order {
-            LastOrder::Run => News::Failed(unit, why.to_owned()),
-            LastOrder::Fail => News::Cleared(unit),
-            LastOrder::Stop => News::Offline(unit),
-            LastOrder::End if is_last => News::Ended(group.clone(), assignment),
+        let update = match tracked.last_order {
+            LastOrder::Run => ResourceUpdate::Failed(unit, why.to_owned()),
+            LastOrder::Fail => ResourceUpdate::Cleared(unit),
+            LastOrder::Stop => ResourceUpdate::Offline(unit),
+            LastOrder::End if is_last => ResourceUpdate::Ended(group.clone(), assignment),
             LastOrder::End => return,
         };
-        (self.emit)(MonitorEvent::News(news));
+        (self.emit)(MonitorEvent::ResourceUpdate(update));
         if was_frozen {
             self.on_unit_thawed(group.clone(), assignment);
         }
         if tracked.has_leftovers && is_last {
             // The group may already have acknowledged its release, and needs only this event to
             // start here again.
-            (self.emit)(MonitorEvent::News(News::Ended(group, assignment)));
+            (self.emit)(MonitorEvent::ResourceUpdate(ResourceUpdate::Ended(
+                group, assignment,
+            )));
         }
     }
 }

@@ -5,10 +5,9 @@ use crate::groups::adoption::units_of;
 use quorum_core::SharedMap;
 use quorum_core::ids::Position;
 use quorum_core::level::Level;
-use quorum_core::resource::internal::ProbeTarget;
+use quorum_core::strays::ProbeTarget;
 use quorum_core::views::{Cluster, Group, StrayRule, configured_name};
-use quorum_resources::kinds::Place;
-use quorum_resources::kinds::internal::external_work;
+use quorum_resources::kinds::{Place, external_work};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

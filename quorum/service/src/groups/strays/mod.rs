@@ -15,14 +15,12 @@ use crate::base::{Context, clock};
 use delegation::Delegations;
 use inventory::{Inventory, User};
 use quorum_arbiter::host::now;
-use quorum_core::Instant;
-use quorum_core::internal::Probe;
-use quorum_core::internal::Timed;
+use quorum_core::conditions::Probe;
 use quorum_core::level::Level;
-use quorum_core::node::internal::Reporting;
 use quorum_core::placement::Gap;
-use quorum_core::resource::internal::{ProbeAction, Prober, Sighting, may_be_running};
-use quorum_resources::kinds::internal::{probe_agent, probe_service};
+use quorum_core::strays::{ProbeAction, Prober, Sighting};
+use quorum_core::{Instant, Timed};
+use quorum_resources::kinds::{probe_agent, probe_service};
 use replies::Replies;
 use std::collections::BTreeMap;
 use std::thread::Builder;
@@ -146,7 +144,7 @@ impl Part for Strays {
         let is_in_use = |work: &str| {
             self.inventory
                 .users(work)
-                .any(|user| may_be_running(&cx.node, &user.place.group))
+                .any(|user| cx.node.may_be_running(&user.place.group))
         };
         for (work, action) in self.prober.poll(at, has_lease, is_in_use) {
             self.begin(&work, action);

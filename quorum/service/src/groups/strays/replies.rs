@@ -2,8 +2,8 @@
 
 use super::inventory::Inventory;
 use quorum_core::ids::Position;
-use quorum_core::node::internal::AgentReplies;
-use quorum_core::resource::internal::Prober;
+use quorum_core::node::AgentReplies;
+use quorum_core::strays::Prober;
 use std::collections::BTreeSet;
 
 /// Maximum number of strays in a node's report, which limits its size.

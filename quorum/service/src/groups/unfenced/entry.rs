@@ -4,13 +4,11 @@ use super::drain::Drain;
 use super::{locations, log};
 use crate::base::{Context, Event, clock};
 use quorum_arbiter::host::now;
-use quorum_arbiter::internal::threads;
+use quorum_arbiter::process::threads;
 use quorum_core::Instant;
-use quorum_core::fencing::internal::host_mounts;
+use quorum_core::fencing::host_mounts;
 use quorum_core::ids::Position;
-use quorum_core::node::internal::may_thaw;
-use quorum_core::resource::StorageAccess;
-use quorum_core::resource::internal::{CachedWrites, Step, StepAnswer, Stepping};
+use quorum_core::resource::{CachedWrites, Step, StepAnswer, Stepping, StorageAccess};
 use quorum_resources::unfenced::{Gate, Locations, Record, local_paths};
 use std::io;
 use std::sync::Arc;
@@ -48,7 +46,7 @@ impl Entry {
     pub(super) fn follow_lease(&mut self, cx: &Context, lease_end: Instant) {
         self.has_lost_writes |= self.record.has_lost_writes(&cx.places.run);
         let is_ours = self.access(cx) == StorageAccess::Granted
-            || may_thaw(&cx.node, now(), &self.group, self.assignment);
+            || cx.node.may_thaw(now(), &self.group, self.assignment);
         let may_reopen = self.drain.is_none() && is_ours;
         let Some(gate) = self.gate.as_mut().filter(|_| !self.has_lost_writes) else {
             return;

@@ -1,8 +1,7 @@
 //! Collects from the database where a group's unfenced storage and the quorum disks are.
 
 use crate::base::Context;
-use quorum_core::fencing::UnfencedStorage;
-use quorum_core::fencing::internal::{all_storage, is_implied};
+use quorum_core::fencing::{UnfencedStorage, all_storage, is_implied};
 use quorum_core::views::Group;
 use quorum_net::hosted::DiskName;
 use quorum_resources::kinds::vm::unfenced_locations;

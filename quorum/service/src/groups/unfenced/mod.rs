@@ -12,8 +12,7 @@ use crate::base::{Context, clock, event_text};
 use entry::Entry;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
-use quorum_core::resource::internal::{CachedWrites, StepAnswer, set_cached_writes};
-use quorum_core::resource::{StorageAccess, Unit};
+use quorum_core::resource::{CachedWrites, StepAnswer, StorageAccess, Unit};
 use quorum_resources::unfenced::{Gate, MountChanges, Record, drain_all, start_flush};
 use std::collections::BTreeMap;
 use std::io;
@@ -135,7 +134,7 @@ impl StorageGuard {
                     log(cx, group, problem);
                 }
                 entry.reported.clone_from(&state);
-                set_cached_writes(&mut cx.node, clock(), group, state);
+                cx.node.set_cached_writes(clock(), group, state);
                 has_changed = true;
             }
             entry.reported.is_some()
@@ -204,7 +203,7 @@ impl StorageGuard {
             if state.is_some() && cx.node.on_writes_lost(clock(), group) {
                 log(cx, group, WRITES_LOST);
             }
-            set_cached_writes(&mut cx.node, clock(), group, state);
+            cx.node.set_cached_writes(clock(), group, state);
         }
         self.ungated_neighbours = waiting;
         true

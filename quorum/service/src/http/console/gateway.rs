@@ -63,7 +63,6 @@ type GatewayResponse = Response<Either<Full<Bytes>, Incoming>>;
 
 /// The settings of a gateway.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct GatewaySettings {
     /// The port on 127.0.0.1; 0 takes a free one.
     pub port: u16,
@@ -141,9 +140,9 @@ impl Gateway {
         })
     }
 
-    /// Creates a login link that one browser can use within [`LINK_LIFE`](super::LINK_LIFE). The
-    /// secret is in the URL fragment. A program that fetches a link preview therefore neither sends
-    /// the secret nor uses it up.
+    /// Creates a login link that one browser can use within
+    /// [`LINK_LIFETIME`](super::LINK_LIFETIME). The secret is in the URL fragment. A program that
+    /// fetches a link preview therefore neither sends the secret nor uses it up.
     ///
     /// # Errors
     /// Fails if the OS provides no random numbers.

@@ -18,4 +18,4 @@ mod sessions;
 
 pub use assets::{Asset, CONTENT_POLICY, HEADERS, asset};
 pub use gateway::{Gateway, GatewaySettings};
-pub use sessions::LINK_LIFE;
+pub use sessions::LINK_LIFETIME;

@@ -12,7 +12,7 @@ use std::io;
 use std::time::Duration;
 
 /// How long an unused link stays valid.
-pub const LINK_LIFE: Duration = Duration::from_secs(15 * 60);
+pub const LINK_LIFETIME: Duration = Duration::from_secs(15 * 60);
 
 /// Maximum number of login links, and separately of sessions. Above the limit, the oldest entry is
 /// dropped.
@@ -32,7 +32,7 @@ impl Sessions {
     /// Creates a link and returns its secret.
     pub(super) fn create_link(&mut self, now: Instant) -> io::Result<String> {
         let secret = generate_secret()?;
-        push_bounded(&mut self.links, (hash(&secret), now + LINK_LIFE));
+        push_bounded(&mut self.links, (hash(&secret), now + LINK_LIFETIME));
         Ok(secret)
     }
 

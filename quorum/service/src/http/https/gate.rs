@@ -123,7 +123,7 @@ impl Gate {
             return Ok(response(StatusCode::OK, asset.content_type, bytes));
         }
         if target.is::<LogIn>() {
-            let body = read_body(&target, body, LOGIN_BYTES_MAX).await?;
+            let body = read_body(body, LOGIN_BYTES_MAX).await?;
             return self.log_in(peer, &body).await;
         }
         let (credential, caller) = self.identify(peer, &head.headers, target.verb).await?;
@@ -145,7 +145,7 @@ impl Gate {
             May::Administer => (nix::unistd::geteuid().as_raw(), admin_bytes_max(&target)),
             May::Look | May::Operate => (NO_USER, NON_ADMIN_BODY_BYTES_MAX),
         };
-        let body = read_body(&target, body, bytes_max).await?;
+        let body = read_body(body, bytes_max).await?;
         if self.is_still_valid(peer) != Some(true) {
             return Err(wrong_token());
         }

@@ -10,7 +10,7 @@ use crate::http::blocking;
 use crate::probes::certificate::{CertificateDates, HttpsFault};
 use crate::probes::validity::Validity;
 use quorum_api::requests::Listening;
-use quorum_core::node::internal::NOT_SERVED;
+use quorum_core::node::NOT_SERVED;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;

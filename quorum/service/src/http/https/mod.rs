@@ -35,7 +35,7 @@ use crate::probes::certificate::{CertificateDates, HttpsFault};
 use gate::Gate;
 use listeners::Listeners;
 use quorum_api::requests::Listening;
-use quorum_core::internal::Probe;
+use quorum_core::conditions::Probe;
 use quorum_net::runtime;
 use std::io;
 use std::path::PathBuf;

@@ -10,8 +10,8 @@ use quorum_core::change::{Change, Verb};
 use quorum_core::database::{Database, Effect, Transaction, TransactionPayload};
 use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
 use quorum_core::level::Level;
-use quorum_core::placement::internal::Facts;
-use quorum_core::times::internal::Profile;
+use quorum_core::placement::Facts;
+use quorum_core::times::Profile;
 use quorum_net::identity::Identity;
 use quorum_net::random;
 use quorum_net::seat::Seat;
@@ -30,7 +30,7 @@ pub struct Founding {
     level: Level,
     /// The WWIDs of the disks that are accepted although they lack APTPL.
     no_aptpl_disks: Vec<String>,
-    pub(super) accepts_no_barrier: bool,
+    accepts_no_barrier: bool,
 }
 
 impl Founding {
@@ -40,16 +40,6 @@ impl Founding {
     /// # Errors
     /// When the machine is already a node, a name is invalid, or the key cannot be created.
     pub fn new(
-        places: &Places,
-        name: &str,
-        mode: Mode,
-        profile: quorum_core::times::Profile,
-        node: LocalNode,
-    ) -> Result<Self, FoundingError> {
-        Self::with_profile(places, name, mode, Profile::of(profile), node)
-    }
-
-    pub(super) fn with_profile(
         places: &Places,
         name: &str,
         mode: Mode,
@@ -81,11 +71,15 @@ impl Founding {
     /// older program can join.
     #[must_use]
     pub fn at_level(self, level: Level) -> Self {
-        let level = level.min(Level::NEWEST);
+        let level = level.clamp(Level::OLDEST, Level::NEWEST);
         Self { level, ..self }
     }
 
-    pub(super) fn accept_no_aptpl(&mut self, wwid: String) -> Result<(), FoundingError> {
+    /// Lets the new cluster use the disk `wwid` although it lacks APTPL.
+    ///
+    /// # Errors
+    /// When the cluster's level is too low.
+    pub fn accept_no_aptpl(&mut self, wwid: String) -> Result<(), FoundingError> {
         self.no_aptpl_disks.push(wwid);
         self.first_transaction("unknown", Vec::new()).map(drop)
     }
@@ -122,7 +116,11 @@ impl Founding {
         self.write_files(log)
     }
 
-    pub(super) fn write_files(self, log: &LogOnDisk) -> Result<Seat, FoundingError> {
+    /// Like [`Founding::finish`], for a caller that has already tested the disk's reservations.
+    ///
+    /// # Errors
+    /// When the node's files cannot be written.
+    pub fn write_files(self, log: &LogOnDisk) -> Result<Seat, FoundingError> {
         ensure_not_a_node(&self.places)?;
         let transaction =
             self.first_transaction(&log.wwid, log.place().log_range_effects().collect())?;
@@ -169,7 +167,7 @@ impl Founding {
         verbs.extend(accepted.map(|wwid| Verb::AcceptNoAptpl { wwid }));
         for verb in verbs {
             let so_far = Database::new().with(&effects);
-            let validated = Facts::default().validate(&Change::from(verb), &so_far, position);
+            let validated = Change::from(verb).validate(&so_far, &Facts::default(), position);
             effects.extend(validated.map_err(|refusal| FoundingError::Invalid(refusal.text))?);
         }
         effects.extend(log_range);
@@ -189,5 +187,12 @@ impl Founding {
                 effects,
             },
         })
+    }
+}
+
+impl Founding {
+    /// Records in the new cluster that its disks may lack a barrier.
+    pub const fn accept_no_barrier(&mut self) {
+        self.accepts_no_barrier = true;
     }
 }

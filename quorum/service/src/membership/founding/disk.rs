@@ -4,7 +4,7 @@
 use qlog::{Cluster, CreateError, Format, Storage};
 use quorum_arbiter::block::content;
 use quorum_arbiter::block::partitions::{self, Layout};
-use quorum_arbiter::internal::classify::first_data;
+use quorum_arbiter::disk::classify::first_data;
 use quorum_arbiter::lun::Lun;
 use quorum_core::arbitration::log_name_with_id;
 use quorum_core::database::limits::{LARGE_DISK_BYTES, LARGE_LOG_BYTES, STANDARD_LOG_BYTES};
@@ -202,7 +202,7 @@ fn signs_of_use(disk: &mut Disk, unit: &dyn Storage) -> io::Result<Vec<String>> 
     let mut found: Vec<String> = usages
         .map(|usage| format!("it is in use on this host: {usage}"))
         .collect();
-    match scsi::internal::read_state(&mut disk.paths, COMMAND_TIMEOUT) {
+    match scsi::procedures::read_state(&mut disk.paths, COMMAND_TIMEOUT) {
         Ok(state) => {
             let keys = state.registrations.iter();
             found.extend(keys.map(|entry| format!("key {} is registered on it", entry.key)));

@@ -2,15 +2,14 @@
 
 use super::{FoundingError, LocalNode, LogOnDisk};
 use crate::membership::profile::profile_in_force;
-use quorum_arbiter::host::node_files::Places;
-use quorum_arbiter::internal::exclusion::{
+use quorum_arbiter::disk::exclusion::{
     Exclusion, ReadProbe, is_known_to_ignore_reserve, open_second_nexus, prove_on_unused_disk,
 };
-use quorum_arbiter::internal::setup::OPEN_TIMEOUT;
+use quorum_arbiter::host::node_files::Places;
+use quorum_arbiter::setup::OPEN_TIMEOUT;
 use quorum_core::arbitration::Mode;
 use quorum_net::seat::Seat;
-use scsi::disk::internal::{has_name, open_promptly};
-use scsi::disk::{Disk, Options};
+use scsi::disk::{Disk, Options, has_name, open_promptly};
 
 /// Reserves the disk of a new log, and tests that it refuses a second initiator.
 pub(super) fn require_for_founder(node: &LocalNode, log: &LogOnDisk) -> Result<(), FoundingError> {

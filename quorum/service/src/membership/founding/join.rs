@@ -11,7 +11,7 @@ use quorum_net::invite::Token;
 use quorum_net::invited_key::InvitedKey;
 use quorum_net::seat::Seat;
 use quorum_net::version::WithBuild;
-use quorum_resources::kinds::internal::kernel_initiators;
+use quorum_resources::kinds::kernel_initiators;
 use std::time::Duration;
 
 /// Makes this machine a node of the cluster that issued the token. `disk` is this host's name for

@@ -26,21 +26,24 @@ mod create;
 mod disk;
 mod exclusion;
 mod hosted;
-pub mod internal;
+mod inspection;
 mod join;
 mod recover;
 
+pub use crate::disks::driver::recognition::is_wwid;
+pub use crate::membership::profile::profile_in_force;
 pub use create::Founding;
 pub(crate) use disk::ensure_blank;
-pub use disk::{DiskError, LogLabel, LogOnDisk, Overwrite, prepare_disk};
+pub use disk::{DiskError, LogLabel, LogOnDisk, Overwrite, new_log_bytes, prepare_disk};
+pub use inspection::{check_cluster_log, present_key};
 pub use join::{join, request_admission};
+pub use quorum_net::seat::profile_of;
 pub use recover::Recovery;
 
 use super::joining::Admission;
 use crate::base::store::Store;
 use quorum_arbiter::host::node_files::Places;
-use quorum_core::database::{Database, Transaction};
-use quorum_core::database::{Effect, Key};
+use quorum_core::database::{Database, Effect, Key, Transaction};
 use quorum_core::level::Level;
 use quorum_core::update::Record;
 use quorum_net::comms::JoinError;
@@ -147,7 +150,7 @@ pub enum FoundingError {
         "this machine is not a node in this copy of the database: it was evicted, or \
          joined after the copy was made"
     )]
-    NotInCopy,
+    NotInReplica,
     /// The replica does not fit into the new log.
     #[error("this copy of the database is too large to initialize a new log")]
     CopyTooLarge,

@@ -20,7 +20,7 @@ use quorum_core::database::{Database, Effect};
 use quorum_core::disks::recovery::history;
 use quorum_core::ids::{ClusterId, Position};
 use quorum_core::level::Level;
-use quorum_core::placement::internal::Facts;
+use quorum_core::placement::Facts;
 use quorum_core::views::{Cluster, DiskPlace};
 use quorum_net::comms::find_running_peer;
 use quorum_net::identity::Identity;
@@ -70,7 +70,7 @@ impl Recovery {
         let (replica, position) =
             read_replica(places, from, id).map_err(FoundingError::UnusableCopy)?;
         if !replica.views().has_node(seat.number()) {
-            return Err(FoundingError::NotInCopy);
+            return Err(FoundingError::NotInReplica);
         }
         Ok(Self {
             places: places.clone(),
@@ -91,12 +91,6 @@ impl Recovery {
     #[must_use]
     pub const fn position(&self) -> Position {
         self.position
-    }
-
-    /// Returns `false`. Versions before 0.1.3 omitted the followed files of a large replica.
-    #[must_use]
-    pub const fn omits_files(&self) -> bool {
-        false
     }
 
     /// Returns whether the cluster has a set of quorum disks. If so, every node that is powered on
@@ -127,11 +121,17 @@ impl Recovery {
         moved_to.map_or_else(|| self.seat.disk.clone(), |place| place.name)
     }
 
-    pub(super) fn cluster(&self) -> &Cluster {
+    /// Returns the cluster's settings in the replica that is being recovered.
+    #[must_use]
+    pub fn cluster(&self) -> &Cluster {
         &self.replica.views().cluster
     }
 
-    pub(super) fn running_peer(&self) -> io::Result<Option<String>> {
+    /// Returns the name of another node of the replica whose service answers a handshake.
+    ///
+    /// # Errors
+    /// When this node's key is unusable, or a socket cannot be created.
+    pub fn running_peer(&self) -> io::Result<Option<String>> {
         let identity = Identity::open(&self.places.config).map_err(io::Error::other)?;
         let identity = identity.ok_or_else(|| io::Error::other("this node's key is missing"))?;
         let views = self.replica.views();
@@ -141,20 +141,30 @@ impl Recovery {
         Ok(node.map(|one| one.name.clone()))
     }
 
-    pub(super) fn exclude(&self, nodes: &[String]) -> Result<(), FoundingError> {
+    /// Records that the recovery goes without `nodes`, so that this machine does not advise
+    /// starting them.
+    ///
+    /// # Errors
+    /// When the state directory cannot be written.
+    pub fn exclude(&self, nodes: &[String]) -> Result<(), FoundingError> {
         Excluded::record(&self.places.state, &self.replica, nodes)
             .map_err(FoundingError::from_state_io_error(&self.places))
     }
 
-    pub(super) fn accept_no_aptpl(&mut self, wwid: String) -> Result<(), FoundingError> {
+    /// Lets the recovered cluster use the disk `wwid` although it lacks APTPL.
+    ///
+    /// # Errors
+    /// When the cluster's level is too low.
+    pub fn accept_no_aptpl(&mut self, wwid: String) -> Result<(), FoundingError> {
         let change = Change::from(Verb::AcceptNoAptpl { wwid });
-        let validated = Facts::default().validate(&change, &self.replica, self.position);
+        let validated = change.validate(&self.replica, &Facts::default(), self.position);
         let effects = validated.map_err(|refusal| FoundingError::Invalid(refusal.text))?;
         self.changes.extend(effects);
         Ok(())
     }
 
-    pub(super) fn accept_no_barrier(&mut self) {
+    /// Records in the recovered cluster that its disks may lack a barrier.
+    pub fn accept_no_barrier(&mut self) {
         let level = Level::new(self.cluster().level);
         self.changes.extend(super::barrier_consent(level));
     }
@@ -196,7 +206,7 @@ impl Recovery {
 
     /// Returns where the log was on this disk, or on the last quorum disk if this one is new.
     fn former_log_range(&self, disk: &scsi::disk::Identity) -> Option<(u64, u64)> {
-        let is_it = |wwid: &String| scsi::disk::internal::has_name(disk, wwid);
+        let is_it = |wwid: &String| scsi::disk::has_name(disk, wwid);
         if self.seat.wwid.as_ref().is_some_and(is_it) {
             return self.seat.log_bytes;
         }

@@ -10,15 +10,18 @@ use crate::base::Context;
 use crate::base::changes::ParsedChange;
 use crate::base::client::Ask;
 use crate::base::conditions::{Condition, NodeDetails};
+use crate::base::event_text::trouble_event;
 use crate::base::schedule::{Part, Topics, Wait};
 use crate::disks::hosting::Hosting;
 use quorum_api::admin::Problem;
 use quorum_api::documents::{MachineVersion, Versions};
 use quorum_api::extensible::Fields;
 use quorum_api::requests::UpgradeCluster;
+use quorum_arbiter::host::now;
 use quorum_core::change::{Verb, code};
 use quorum_core::ids::{Incarnation, NodeNumber};
 use quorum_core::level::Level;
+use quorum_core::level_migration;
 use quorum_net::comms::InvitedJoiner;
 use quorum_net::version::{Build, WithBuild};
 use serde::{Deserialize, Serialize};
@@ -50,7 +53,7 @@ pub(crate) struct Reports {
     sent: BTreeMap<NodeNumber, Incarnation>,
 }
 
-/// The sender's version. Sent from level 2 on.
+/// The sender's version.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(tag = "question", rename = "version")]
 pub(crate) struct Notification {
@@ -86,7 +89,7 @@ impl Reports {
     }
 
     /// Sends this node's version report to a peer whose heartbeat has just arrived. Skips a peer
-    /// that already has the report or would not understand it.
+    /// that already has the report, or whose program is too old.
     pub(super) fn report_version(
         &mut self,
         cx: &mut Context,
@@ -94,7 +97,7 @@ impl Reports {
         incarnation: Incarnation,
         level: Level,
     ) {
-        if level < Level::TWO {
+        if level < Level::OLDEST {
             self.peers.remove(&peer);
         } else if self.sent.insert(peer, incarnation) != Some(incarnation) {
             let report = self.own.clone();
@@ -155,6 +158,26 @@ impl Reports {
     }
 }
 
+/// Ends the service if its cluster still runs below the oldest supported protocol level.
+pub(crate) fn stop_in_earlier_cluster(cx: &mut Context) {
+    let Some(node) = cx
+        .node
+        .node_of_earlier_cluster(now())
+        .filter(|_| !cx.exit.requested)
+    else {
+        return;
+    };
+    let text = format!(
+        "the service stops, because {} still runs protocol level {}, which this qctl does not \
+         support. Next: {}",
+        cx.name_of(node),
+        cx.node.views().cluster.level,
+        level_migration::NEXT_STEP
+    );
+    cx.journal.log_event(trouble_event("version", text));
+    cx.exit.requested = true;
+}
+
 /// Returns a refusal if some machine may not support the newest protocol level.
 pub(crate) fn upgrade_blocker(versions: &Versions) -> Option<Problem> {
     let obstacle = summary::upgrade_blocker_note(&versions.machines)?;
@@ -175,8 +198,8 @@ impl Part for Reports {
             .node
             .others()
             .filter(|peer| peer.heard && !self.sent.contains_key(&peer.node));
-        let due =
-            due.filter_map(|peer| Some((peer.node, peer.life?, cx.node.level_of(peer.node)?)));
+        let due = due
+            .filter_map(|peer| Some((peer.node, peer.incarnation?, cx.node.level_of(peer.node)?)));
         for (peer, incarnation, level) in due.collect::<Vec<_>>() {
             self.report_version(cx, peer, incarnation, level);
         }
@@ -196,7 +219,7 @@ pub(crate) fn conditions(cx: &Context) -> impl Iterator<Item = Condition> {
 /// Rejects a joiner whose program does not support the cluster's protocol level. Any other joiner
 /// is returned to the caller.
 pub(crate) fn refuse_if_too_old(cx: &Context, joiner: InvitedJoiner) -> Option<InvitedJoiner> {
-    let level = Level::new(cx.node.views().cluster.level);
+    let level = Level::new(cx.node.views().cluster.level).max(Level::OLDEST);
     let request = serde_json::from_slice::<WithBuild<AnyRequest>>(joiner.request());
     if request.is_ok_and(|request| request.build.level() < level) {
         joiner.refuse(&format!(

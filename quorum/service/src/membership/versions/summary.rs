@@ -130,7 +130,7 @@ mod tests {
         witness.is_witness = true;
 
         let versions =
-            summarize_versions(Level::ONE, vec![new("a", "1f"), new("b", "1f"), witness]);
+            summarize_versions(Level::OLDEST, vec![new("a", "1f"), new("b", "1f"), witness]);
         assert!(versions.mixed && !versions.upgrade_pending);
         let [note] = &versions.notes[..] else {
             panic!("{versions:?}")
@@ -151,7 +151,7 @@ mod tests {
         let mut unreachable = MachineVersion::default();
         unreachable.name = "b".to_owned();
 
-        let versions = summarize_versions(Level::ONE, vec![new("a", "1f"), unreachable]);
+        let versions = summarize_versions(Level::OLDEST, vec![new("a", "1f"), unreachable]);
         assert!(!versions.mixed && !versions.upgrade_pending);
         let obstacle = upgrade_blocker_note(&versions.machines).unwrap();
         assert!(obstacle.next.ends_with("qctl node evict b"));

@@ -7,9 +7,9 @@ use crate::base::evidence::Evidence;
 use crate::base::schedule::Topics;
 use crate::disks::{Disks, name_in_set};
 use quorum_arbiter::host::now;
-use quorum_core::disks::internal::{Doubt, lacks_change_time};
-use quorum_core::internal::Probe;
-use quorum_core::node::internal::Findings;
+use quorum_core::conditions::Probe;
+use quorum_core::disks::{Doubt, lacks_change_time};
+use quorum_core::node::Findings;
 use std::collections::BTreeMap;
 
 /// What is amiss, by the disk's world-wide name.

@@ -5,7 +5,7 @@
 
 use crate::base::conditions::reported::quorum_disk::Symptom;
 use crate::disks::Finder;
-use quorum_arbiter::internal::exclusion::{Exclusion, ReadProbe};
+use quorum_arbiter::disk::exclusion::{Exclusion, ReadProbe};
 use quorum_core::views::DiskPlace;
 use std::time::Duration;
 

@@ -11,9 +11,8 @@ mod verdict;
 pub(crate) use speed::DiskSpeed;
 
 use crate::base::Context;
-use crate::base::conditions::reported::log_damage;
 use crate::base::conditions::reported::quorum_disk::{Fault, Symptom};
-use crate::base::conditions::reported::slow_disk;
+use crate::base::conditions::reported::{log_damage, slow_disk};
 use crate::base::node_faults::{NodeFault, Reporter};
 use crate::base::schedule::{Part, Topics, Wait};
 use crate::disks::Disks;
@@ -23,11 +22,10 @@ use monitor::PathMonitor;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
-use quorum_core::disks::internal::{log_faults, write_failure};
-use quorum_core::internal::Probe;
+use quorum_core::conditions::Probe;
 use quorum_core::membership::Role;
-use quorum_core::node::internal::Findings;
-use scsi::disk::internal::Attentions;
+use quorum_core::node::Findings;
+use scsi::disk::Attentions;
 use speed::SpeedProbes;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -154,7 +152,7 @@ fn unregistered_paths(disks: &Disks) -> impl Iterator<Item = Fault> {
 fn damaged_logs(cx: &Context, disks: &Disks) -> Vec<log_damage::Fault> {
     let orders = cx.node.role(now()) == Role::Owner { ordering: true };
     let set = cx.node.views().cluster.disks.as_ref();
-    let faults = log_faults(&disks.custody, &cx.node, now()).into_iter();
+    let faults = disks.custody.log_faults(&cx.node, now()).into_iter();
     Vec::from_iter(faults.map(|(wwid, fault)| {
         let name = wwid.as_deref().map_or(cx.seat.disk.as_str(), |wwid| {
             let place = set.and_then(|set| set.place(wwid));
@@ -165,7 +163,7 @@ fn damaged_logs(cx: &Context, disks: &Disks) -> Vec<log_damage::Fault> {
 }
 
 fn log_fault(cx: &Context) -> Option<Fault> {
-    let failure = quorum_core::wire::to_bytes(write_failure(&cx.node)?);
+    let failure = quorum_core::wire::to_bytes(cx.node.write_failure()?);
     Some(Fault {
         disk: None,
         symptom: Symptom::CannotWrite { failure },

@@ -9,8 +9,7 @@ use crate::base::schedule::{Results, Wait};
 use crate::disks::{Finder, is_wwid};
 use quorum_core::Instant;
 use quorum_core::views::DiskPlace;
-use scsi::disk::Options;
-use scsi::disk::internal::{Attentions, PathProbe};
+use scsi::disk::{Attentions, Options, PathProbe};
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 

@@ -9,10 +9,9 @@ use crate::base::schedule::{Results, Wait};
 use crate::disks::driver::open_disk;
 use crate::disks::hosting::votes::shared_set;
 use crate::disks::{Disks, Finder};
+use quorum_arbiter::disk::disk_fit::{Fit, better_profile, round_trip_limit};
 use quorum_arbiter::host::now;
-use quorum_arbiter::internal::disk_fit::{Fit, better_profile, round_trip_limit};
 use quorum_core::Instant;
-use quorum_core::disks::internal::write_failure;
 use quorum_core::membership::Role;
 use quorum_core::times::Times;
 use quorum_core::views::DiskPlace;
@@ -80,7 +79,7 @@ impl SpeedProbes {
         };
         let (times, voters) = (&cx.times.arbitration, set.voters().count());
         let has_trouble = self.has_lasted(has_trouble(cx, disks, voters));
-        if lacks_owner(cx) || write_failure(&cx.node).is_some() {
+        if lacks_owner(cx) || cx.node.write_failure().is_some() {
             self.failing_until = now() + TROUBLE_MIN;
         }
         let is_failing = now() < self.failing_until;
@@ -138,7 +137,7 @@ fn has_trouble(cx: &Context, disks: &Disks, voters: usize) -> bool {
     let held = disks.slots.values().filter(|one| one.ownership.is_some());
     let is_owner = matches!(cx.node.role(now()), Role::Owner { .. });
     lacks_owner(cx)
-        || write_failure(&cx.node).is_some()
+        || cx.node.write_failure().is_some()
         || is_owner && held.count() < voters
         || disks.slowest_round() > Some(round_trip_limit(&cx.times.arbitration))
 }
@@ -203,8 +202,7 @@ impl SpeedProbe {
 fn measure(finder: &Finder, place: &DiskPlace) -> Option<Duration> {
     let open = |name: &String| open_disk(&finder.seat_at(name, place), Purpose::Verb, TIMEOUT).ok();
     let is_meant = |disk: &Disk| {
-        scsi::disk::internal::has_name(&disk.identity, &place.wwid)
-            || !crate::disks::is_wwid(&place.wwid)
+        scsi::disk::has_name(&disk.identity, &place.wwid) || !crate::disks::is_wwid(&place.wwid)
     };
     let mut disk = finder
         .names(place)

@@ -1,7 +1,7 @@
 //! Decides which results of successive probes are faults.
 
 use crate::base::conditions::reported::quorum_disk::Symptom;
-use scsi::disk::internal::PathState;
+use scsi::disk::PathState;
 use std::collections::BTreeMap;
 
 /// Number of consecutive probes that must fail. A single one may merely have met a reset.

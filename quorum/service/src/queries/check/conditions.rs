@@ -3,8 +3,8 @@
 use super::Finding;
 use super::findings::Comparison;
 use crate::base::conditions::{Condition, Details};
-use quorum_arbiter::internal::disk_fit::Fit;
-use quorum_core::internal::{Kind, Subject};
+use quorum_arbiter::disk::disk_fit::Fit;
+use quorum_core::conditions::{Kind, Subject};
 use std::time::Duration;
 
 /// Maximum number of findings that repeat the status. The nodes' own faults are all listed.

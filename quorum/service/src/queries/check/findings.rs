@@ -7,11 +7,10 @@ use crate::base::conditions::reported::slow_disk;
 use crate::disks;
 use crate::history::latency::fast_profile_finding;
 use quorum_api::documents::Versions;
-use quorum_arbiter::internal::disk_fit::{self, Fit};
-use quorum_core::times::ClusterTimes;
-use quorum_core::times::internal::Profile;
-use quorum_core::views::DiskSet;
-use quorum_core::views::Views;
+use quorum_arbiter::disk::disk_fit;
+use quorum_arbiter::disk::disk_fit::Fit;
+use quorum_core::times::{ClusterTimes, Profile};
+use quorum_core::views::{DiskSet, Views};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -354,7 +353,7 @@ mod tests {
     use quorum_core::change::{Change, Verb};
     use quorum_core::database::Database;
     use quorum_core::ids::{Epoch, Position};
-    use quorum_core::placement::Seen;
+    use quorum_core::placement::Facts;
     use quorum_core::times::{ClusterTimes, Profile};
     use quorum_core::views::Views;
     use std::collections::{BTreeMap, BTreeSet};
@@ -366,7 +365,7 @@ mod tests {
             epoch: Epoch(1),
             place: database.names_below("nodes").count() as u64 + 1,
         };
-        let effects = Change::from(verb).validate(database, &Seen::default(), next);
+        let effects = Change::from(verb).validate(database, &Facts::default(), next);
         database.with(&effects.expect("it is possible"))
     }
 

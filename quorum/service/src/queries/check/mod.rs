@@ -89,7 +89,7 @@ impl SelfCheck {
         let task = Task {
             seat: cx.seat.clone(),
             profile: crate::membership::profile::running_name(&cx.node),
-            replica: cx.node.copy().database().clone(),
+            replica: cx.node.replica().database().clone(),
             disks: (set.cloned().collect(), disks.finder(cx)),
         };
         let to = self.inbox.clone();

@@ -12,18 +12,17 @@ use crate::disks::driver::ChangeTimer;
 use crate::disks::hosting::votes::rehearsed_disks;
 use crate::disks::standby::StandbySession;
 use crate::disks::{Disks, Finder, name_in_set};
+use quorum_arbiter::disk::disk_fit::{Fit, describe_change};
 use quorum_arbiter::host::now;
-use quorum_arbiter::internal::disk_fit::{Fit, describe_change};
-use quorum_arbiter::internal::threads;
+use quorum_arbiter::process::threads;
 use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
-use quorum_core::arbitration::internal::rehearsal::{
+use quorum_core::arbitration::rehearsal::{
     CHANGE_GAP, FAILURES_TO_CONFIRM, Outcome, Reason, Rehearsal, Step,
 };
-use quorum_core::disks::internal::Doubt;
+use quorum_core::disks::Doubt;
 use quorum_core::membership::Role;
-use quorum_core::times::Times;
-use quorum_core::times::internal::Profile;
+use quorum_core::times::{Profile, Times};
 use quorum_core::views::DiskPlace;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -288,7 +287,7 @@ impl Comparison<'_> {
             let silent = self.replies.iter().filter(|(node, reply)| {
                 reply.self_check.rehearsals.is_empty() && self.views.uses_disk(node)
             });
-            let why = "the node has sent no result; version 0.1.5 rehearses nothing";
+            let why = "the node has sent no result";
             texts.extend(
                 silent.map(|(node, _)| format!("unproven on {node}: the takeover ({why})")),
             );

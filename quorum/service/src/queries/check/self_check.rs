@@ -2,19 +2,18 @@
 
 use super::takeover;
 use super::takeover::Timing;
-use crate::disks::Finder;
-use crate::disks::is_wwid;
+use crate::disks::{Finder, is_wwid};
 use crate::probes::certificate::CertificateDates;
 use qlog::Storage;
-use quorum_arbiter::internal::{guard, memory, threads};
+use quorum_arbiter::keeper::guard;
 use quorum_arbiter::lun::Lun;
+use quorum_arbiter::process::{memory, threads};
 use quorum_core::arbitration::{Mode, NodeNumber};
 use quorum_core::database::Database;
 use quorum_core::views::{DiskPlace, Views};
 use quorum_net::hosted::DiskName;
 use quorum_net::seat::Seat;
-use scsi::disk::Options;
-use scsi::disk::internal::has_name;
+use scsi::disk::{Options, has_name};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -48,8 +47,6 @@ const TIMER_SAMPLE_COUNT: usize = 50;
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Look {
-    /// The node's qctl version. Only versions limited to protocol level 1 read this field.
-    pub(super) version: String,
     /// The node's timing profile.
     pub(super) profile: String,
     /// The node's wall-clock time when it sent this result, in milliseconds since 1970.
@@ -110,7 +107,6 @@ impl Task {
         let (until, views) = (Instant::now() + SELF_CHECK_TIMEOUT, self.replica.views());
         let programs = groups_by_program(views).into_keys();
         let mut result = Look {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
             profile: self.profile.to_owned(),
             late_us: micros(measure_timer_lateness()),
             missing: programs.filter(|program| !is_installed(program)).collect(),
@@ -175,7 +171,7 @@ fn read_disk(seat: &Seat) -> Result<(scsi::disk::Identity, Duration), String> {
         .ok_or("this node's membership file has no cluster ID")?;
     let disk = match DiskName::parse(&seat.disk) {
         Some(_) => quorum_net::hosted::open(&seat.disk, &options, cluster, seat.number()),
-        None => scsi::disk::internal::open_promptly(&seat.disk, &options),
+        None => scsi::disk::open_promptly(&seat.disk, &options),
     };
     let mut disk = disk.map_err(|why| why.to_string())?;
     if seat.mode() == Some(Mode::Spc2) {

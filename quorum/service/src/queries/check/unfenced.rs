@@ -5,16 +5,12 @@ use super::Finding;
 use super::warnings::warning;
 use crate::power::status::test_warnings;
 use crate::status::fencing::{shortfall, storage_names};
-use quorum_core::fencing::internal::lease_only_nodes;
+use quorum_core::fencing::lease_only_nodes;
 use quorum_core::kinds::TypeFacts;
-use quorum_core::level::Level;
 use quorum_core::views::{Group, Views};
 
 pub(super) fn warnings(views: &Views) -> impl Iterator<Item = Finding> {
-    let methods = views
-        .nodes
-        .values()
-        .flat_map(|node| test_warnings(views, node));
+    let methods = views.nodes.values().flat_map(test_warnings);
     let methods = methods.map(|(what, next)| warning("fencing", what, next));
     let groups = views.groups.values().flat_map(|group| {
         let found = [exposure(views, group), shortfall(views, group)];
@@ -30,14 +26,7 @@ fn exposure(views: &Views, group: &Group) -> Option<(String, String)> {
     let exposed = lease_only_nodes(views, group);
     let first = exposed.first()?;
     let mut resources = group.resources.values();
-    let next = if !views.cluster.has_level(Level::THREE) {
-        "qctl cluster upgrade, then add power devices".to_owned()
-    } else if !views.cluster.has_level(Level::FOUR) && group.unfenced_storage().is_empty() {
-        format!(
-            "qctl cluster upgrade, then qctl group restart {}",
-            group.name
-        )
-    } else if resources.any(|one| TypeFacts::of(&one.kind).works_outside_group()) {
+    let next = if resources.any(|one| TypeFacts::of(&one.kind).works_outside_group()) {
         format!(
             "add power devices, then qctl group set {} proof=power",
             group.name

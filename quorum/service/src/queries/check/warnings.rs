@@ -3,8 +3,8 @@
 
 use super::Finding;
 use super::findings::Comparison;
-use quorum_arbiter::internal::disk_fit::Fit;
-use quorum_core::internal::{defeated_tolerances, suggested_tolerance};
+use quorum_arbiter::disk::disk_fit::Fit;
+use quorum_core::placement::{defeated_tolerances, suggested_tolerance};
 use quorum_core::views::Prefix;
 use quorum_resources::kinds::address::on_host;
 use std::collections::{BTreeMap, BTreeSet};

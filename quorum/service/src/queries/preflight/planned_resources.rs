@@ -13,17 +13,15 @@ use quorum_core::database::Value;
 use quorum_core::fencing::FencingMethod;
 use quorum_core::guest::{STRICT, with_fencing_method};
 use quorum_core::kinds::TypeFacts;
-use quorum_core::level::Level;
 use quorum_core::views::{Group, Resource, Views, is_resource_setting};
 use quorum_resources::kinds::handed_on::{
     Delegation, detect_from_settings, detect_on_this_node, needs_node_inspection, script_of,
 };
-use quorum_resources::kinds::internal::{name_warning, unstable_names};
 use quorum_resources::kinds::standby::{self, Survey};
 use quorum_resources::kinds::unit::TimerUnits;
 use quorum_resources::kinds::vm::ImageOwners;
 use quorum_resources::kinds::vm::Machine;
-use quorum_resources::kinds::{self, HostFacts, Place, argv, open};
+use quorum_resources::kinds::{self, HostFacts, Place, argv, name_warning, open, unstable_names};
 use quorum_resources::launch::Launch;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -90,7 +88,7 @@ impl Prospect {
             let group = views.configured_group(&one.group);
             let known = group.and_then(|group| group.resources.get(&one.name));
             one.exists = known.is_some();
-            one.is_strict = known.map_or(views.cluster.has_level(Level::THREE), is_strict);
+            one.is_strict = known.is_none_or(is_strict);
             let method = guest_fencing::method_after(verb, views, &one.group);
             one.may_delegate = TypeFacts::of(&one.kind).is_allowed_by(method);
         }
@@ -100,16 +98,11 @@ impl Prospect {
 
     /// Rejects a change if a resource could never start with its new type or parameters.
     pub(crate) fn validate_change(verb: &Verb, views: &Views) -> Result<(), Problem> {
-        health_checks::require_level(verb, views)?;
-        if let Verb::SetConfig { entries } = verb {
-            require_level_for_raw_resources(entries, views)?;
-        }
         guest_fencing::check_change(verb, views)?;
         guest_images::check_raw_change(verb, views)?;
         let prospects = Self::of_including_units(verb, views);
         let images = ImageOwners::new(views, views);
         prospects.iter().try_for_each(|one| {
-            one.require_level(views)?;
             let before = views.configured_group(&one.group);
             validate(
                 before,
@@ -121,14 +114,6 @@ impl Prospect {
                 guest_fencing::method_after(verb, views, &one.group),
             )
         })
-    }
-
-    /// Refuses what the cluster's level does not support. An older owner would accept it.
-    pub(crate) fn require_level(&self, views: &Views) -> Result<(), Problem> {
-        let allowed = views
-            .cluster
-            .require_level_for(&self.kind, &self.parameters);
-        allowed.map_err(|refusal| Problem::new(refusal.code, refusal.text, ""))
     }
 
     /// Like `validate_change`, for the resources that differ between two states of a group.
@@ -443,29 +428,6 @@ impl Prospect {
         let program = argv(&self.parameters).ok()?.swap_remove(0);
         (!is_installed(&program)).then(|| format!("program {program} was not found"))
     }
-}
-
-/// Like `Prospect::require_level`, for resources that are created through their database keys.
-fn require_level_for_raw_resources(
-    entries: &[(String, Value)],
-    views: &Views,
-) -> Result<(), Problem> {
-    let mut resources: BTreeMap<(&str, &str), Prospect> = BTreeMap::new();
-    for (key, value) in entries.iter().filter(|(key, _)| key.starts_with("groups/")) {
-        let names: Vec<&str> = key.split('/').collect();
-        if let [_, group, "resources", name, ref field @ ..] = names[..] {
-            let one = resources.entry((group, name)).or_default();
-            if let ["parameters", parameter] = *field {
-                one.parameters
-                    .insert(parameter.to_owned(), value.to_string());
-            } else if field == ["kind"] {
-                one.kind = value.to_string();
-            }
-        }
-    }
-    resources
-        .values()
-        .try_for_each(|one| one.require_level(views))
 }
 
 /// Validates parameters against the resource's type. The result is the same on every node.

@@ -91,7 +91,7 @@ fn preflight_queries_by_group(
     revisions: &[Revision],
 ) -> Result<Vec<(String, PreflightQuery)>, Problem> {
     let effects: Vec<Effect> = revisions.iter().flat_map(Revision::effects).collect();
-    let after = cx.node.copy().database().with(&effects);
+    let after = cx.node.replica().database().with(&effects);
     let images = ImageOwners::new(cx.node.views(), after.views());
     let mut groups = Vec::new();
     for name in revisions.iter().filter_map(Revision::group) {
@@ -101,9 +101,6 @@ fn preflight_queries_by_group(
         let before = cx.node.views().configured_group(name);
         Prospect::validate_group(before, group, &images)?;
         let mut prospects = Prospect::changed_between(before, group);
-        prospects
-            .iter()
-            .try_for_each(|one| one.require_level(cx.node.views()))?;
         if let Some(problem) = prospects.iter().find_map(Prospect::delegation_error) {
             return Err(with_group_prefix(name, problem));
         }

@@ -9,7 +9,7 @@ use crate::roll::dependents::restarted_by;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{Act, Action};
 use quorum_core::database::{Database, Effect};
-use quorum_core::guest::internal::is_adopting;
+use quorum_core::foreign_guests::is_adopting;
 use quorum_core::guest::restarts;
 use quorum_core::kinds::TypeFacts;
 use quorum_core::placement::{Votes, WhatIf};
@@ -30,7 +30,6 @@ pub(super) fn plan_actions(
         seen,
         clock,
     } = outlook;
-    let seen = seen.facts();
     let touched = effects.iter().filter_map(|effect| {
         let (Effect::Set(key, _) | Effect::Delete(key)) = effect;
         Some(key.below("groups")?.split('/').next()?.to_owned())
@@ -95,7 +94,7 @@ pub(super) fn plan_actions(
 
 /// Returns the moves that the roll in `after` would cause, and remarks on its order and its faults.
 pub(super) fn plan_roll(state: &PlanningState<'_>, after: &Database) -> (Vec<Action>, Vec<String>) {
-    let seen = state.seen.facts();
+    let seen = &state.seen;
     let forecast = seen.forecast_roll(after, state.clock);
     let obstacles = BTreeSet::from_iter(forecast.moves.iter().filter_map(|one| {
         let group = after

@@ -9,8 +9,7 @@ use quorum_core::change::{Change, Revision, Verb, code, digest};
 use quorum_core::database::limits::LARGE_LOG_BYTES;
 use quorum_core::database::{Database, Effect, Refusal, Value};
 use quorum_core::level::Level;
-use quorum_core::placement::internal::{Facts, NodeFacts};
-use quorum_core::placement::{Clock, Votes, WhatIf};
+use quorum_core::placement::{Clock, Facts, NodeFacts, Votes, WhatIf};
 use quorum_core::views::NODES_MAX;
 use std::time::Duration;
 
@@ -22,7 +21,6 @@ pub struct OfflineCluster {
 
 /// A group, or one instance of a group, that would run.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct PlacedGroup {
     /// The group's name in the file.
     pub group: String,
@@ -59,8 +57,7 @@ impl OfflineCluster {
         let mut cluster = Self {
             database: Database::new().with(&effects),
         };
-        let state =
-            PlanningState::with_facts(&cluster.database, cluster.facts(None), Clock::default());
+        let state = PlanningState::new(&cluster.database, cluster.facts(None), Clock::default());
         for step in state.plan_file(&with_secrets_set(file))?.steps {
             cluster.change(verb_of(step))?;
         }
@@ -72,7 +69,7 @@ impl OfflineCluster {
     /// # Errors
     /// Returns the refusal that a real cluster would give. Nothing has changed then.
     pub fn change(&mut self, verb: Verb) -> Result<(), Refusal> {
-        let state = PlanningState::with_facts(&self.database, self.facts(None), Clock::default());
+        let state = PlanningState::new(&self.database, self.facts(None), Clock::default());
         let mut effects = state.evaluate(&Change::from(verb), &self.database)?;
         // No power device can be tested here, so each is assumed to pass.
         effects.retain(
@@ -133,7 +130,7 @@ impl OfflineCluster {
         placed.collect()
     }
 
-    fn facts(&self, alone: Option<&str>) -> Facts<'static> {
+    fn facts(&self, alone: Option<&str>) -> Facts {
         let mut seen = Facts::default();
         for name in self.nodes() {
             let member = alone.is_none_or(|alone| alone == name);

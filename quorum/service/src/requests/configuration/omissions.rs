@@ -5,7 +5,7 @@
 use quorum_core::arbitration::Mode;
 use quorum_core::database::Database;
 use quorum_core::secret::SecretId;
-use quorum_core::times::internal::Profile;
+use quorum_core::times::Profile;
 use quorum_core::views::check_name;
 
 const PREFIX: &str = "# Not in this file: ";

@@ -10,10 +10,8 @@ use quorum_api::extensible::Fields;
 use quorum_api::requests::{ApplyStep, ChangePlan, ConfigPlan};
 use quorum_core::change::{Change, Verb, is_configuration};
 use quorum_core::database::{Database, Effect, Refusal};
-use quorum_core::placement::internal::Facts;
-use quorum_core::placement::{Clock, Seen};
+use quorum_core::placement::{Clock, Facts};
 use ring::digest::{Context, SHA256};
-use std::borrow::Cow;
 
 /// Length of a plan token, in bytes.
 const TOKEN_BYTES: usize = 6;
@@ -22,45 +20,17 @@ const TOKEN_BYTES: usize = 6;
 #[derive(Debug)]
 pub struct PlanningState<'a> {
     pub(super) database: &'a Database,
-    pub(super) seen: Observed,
+    pub(super) seen: Facts,
     pub(super) clock: Clock,
-}
-
-/// The reported state. [`PlanningState::new`] is `const`, so it cannot convert its argument.
-#[derive(Debug)]
-pub(super) enum Observed {
-    Typed(Facts<'static>),
-    Released(Seen),
-}
-
-impl Observed {
-    pub(super) fn facts(&self) -> Cow<'_, Facts<'_>> {
-        match self {
-            Self::Typed(facts) => Cow::Borrowed(facts),
-            Self::Released(seen) => Cow::Owned(seen.into()),
-        }
-    }
 }
 
 impl<'a> PlanningState<'a> {
     /// Creates a snapshot from a database and the reported state of its nodes and groups.
     #[must_use]
-    pub const fn new(database: &'a Database, seen: Seen, clock: Clock) -> Self {
+    pub const fn new(database: &'a Database, seen: Facts, clock: Clock) -> Self {
         Self {
             database,
-            seen: Observed::Released(seen),
-            clock,
-        }
-    }
-
-    pub(crate) const fn with_facts(
-        database: &'a Database,
-        facts: Facts<'static>,
-        clock: Clock,
-    ) -> Self {
-        Self {
-            database,
-            seen: Observed::Typed(facts),
+            seen,
             clock,
         }
     }
@@ -69,7 +39,7 @@ impl<'a> PlanningState<'a> {
     ///
     /// # Errors
     /// Returns the refusal that the change would get.
-    pub fn plan_change(&self, change: &Change) -> Result<ChangePlan, Refusal> {
+    pub(crate) fn plan_change(&self, change: &Change) -> Result<ChangePlan, Refusal> {
         let effects = self.evaluate(change, self.database)?;
         let rolls = matches!(change.verb, Verb::StartRoll { .. } | Verb::RetryRoll { .. });
         let rolling = rolls.then(|| self.database.with(&effects));
@@ -121,7 +91,7 @@ impl<'a> PlanningState<'a> {
     ) -> Result<Vec<Effect>, Refusal> {
         let mut next = database.position();
         next.place += 1;
-        self.seen.facts().validate(change, database, next)
+        change.validate(database, &self.seen, next)
     }
 
     fn plan(&self, effects: Vec<Effect>) -> ChangePlan {

@@ -1,5 +1,5 @@
-//! Checks the changes whose end this node computes as a time of day: an access token, and a hold
-//! below level 6. Other nodes compare that end with their own clocks.
+//! Checks the end of an access token, which this node computes as a time of day. Other nodes
+//! compare that end with their own clocks.
 //!
 //! The change's entry carries the owner's time, so the comparison needs no further message.
 
@@ -7,8 +7,7 @@ use crate::base::client::Ask;
 use crate::base::{Context, clock};
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
-use quorum_api::requests::{GrantAccess, HoldCluster};
-use quorum_core::change::Verb;
+use quorum_api::requests::GrantAccess;
 use quorum_core::history::span_text;
 use quorum_core::ids::Position;
 
@@ -18,33 +17,25 @@ const SKEW_ACCEPTED_MS: u64 = 2000;
 /// A period that begins with its request.
 #[derive(Debug)]
 pub(super) struct Deadline {
-    /// The name of the token, or `None` for a hold.
-    token: Option<String>,
+    token: String,
     asked_ms: u64,
     for_ms: u64,
 }
 
 impl Deadline {
-    pub(super) fn of(ask: &Ask, verb: &Verb) -> Option<Self> {
-        let (token, for_ms) = if matches!(verb, Verb::HoldCluster { .. }) {
-            (None, ask.read::<HoldCluster>().ok()?.for_ms)
-        } else if ask.is::<GrantAccess>() {
-            let grant: GrantAccess = ask.read().ok()?;
-            (Some(grant.name), grant.for_ms?)
-        } else {
-            return None;
-        };
+    pub(super) fn of(ask: &Ask) -> Option<Self> {
+        let grant: GrantAccess = ask.is::<GrantAccess>().then(|| ask.read().ok())??;
         Some(Self {
-            token,
+            token: grant.name,
             asked_ms: clock().clock.wall_ms,
-            for_ms,
+            for_ms: grant.for_ms?,
         })
     }
 
     /// Returns an error if the owner's clock changes the period by more than a tenth. The change
     /// is the entry at `at`, and `known` is the replica's position at the time of the request.
     pub(super) fn error(&self, cx: &Context, known: Position, at: Position) -> Option<Problem> {
-        let mut records = cx.node.copy().records_after(known)?;
+        let mut records = cx.node.replica().records_after(known)?;
         let entry = records.find(|record| record.position() == at)?;
         let owner_ms = entry.transaction().at_ms;
         // The owner has read its clock between the request and now.
@@ -58,17 +49,14 @@ impl Deadline {
             _ if behind_ms < self.for_ms => ("behind", "ends that much too early"),
             _ => ("behind", "has already ended"),
         };
-        let (subject, undo) = match &self.token {
-            Some(name) => (format!("token {name}"), format!("access revoke {name}")),
-            None => ("the hold".to_owned(), "cluster unhold".to_owned()),
-        };
+        let name = &self.token;
         let what = format!(
-            "this node's clock is {} {side} the owner's, so by the owner's clock {subject} {effect}",
+            "this node's clock is {} {side} the owner's, so by the owner's clock token {name} {effect}",
             span_text(skew_ms)
         );
         let next = format!(
-            "qctl {undo}; then correct the clocks that qctl cluster check reports, and repeat the \
-             command"
+            "qctl access revoke {name}; then correct the clocks that qctl cluster check reports, and \
+             repeat the command"
         );
         Some(Problem::new(Exit::No.code(), what, next))
     }

@@ -17,7 +17,7 @@ pub(super) fn remark(cx: &Context, goal: &Goal, known: Position, at: Position) -
     if cx.node.views().dependents(group).is_empty() {
         return None;
     }
-    let mut records = cx.node.copy().records_after(known)?;
+    let mut records = cx.node.replica().records_after(known)?;
     let change = records.find(|record| record.position() == at)?;
     let stopped = effects(change.transaction()).iter().filter_map(|effect| {
         let Effect::Set(key, Value::Flag(false)) = effect else {

@@ -10,10 +10,10 @@ use crate::watchdog::requests as watchdog;
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
 use quorum_core::database::{Effect, Transaction, TransactionPayload};
+use quorum_core::followed::{holder, unstored};
 use quorum_core::guest::ADOPT;
 use quorum_core::ids::Position;
 use quorum_core::placement::{Standing, State, Wait};
-use quorum_core::resource::internal::followed::{holder, unstored};
 use quorum_core::update::Record;
 use quorum_core::views::{Group, Subset};
 
@@ -207,7 +207,7 @@ pub(super) fn missed_goal_error(
     let (group, to) = match goal {
         Goal::Settled(group) => (group, None),
         Goal::Moved(group, to) => {
-            let records = cx.node.copy().records_after(known);
+            let records = cx.node.replica().records_after(known);
             let change = || records?.find(|record| record.position() == at);
             let chosen = || move_target(change()?.transaction(), group).map(str::to_owned);
             (group, to.clone().or_else(chosen))
@@ -279,7 +279,7 @@ fn diversion_reason(
     at: Position,
 ) -> String {
     let above = format!("groups/{group}");
-    let records = cx.node.copy().records_after(at).into_iter().flatten();
+    let records = cx.node.replica().records_after(at).into_iter().flatten();
     let mut changes = records.map(Record::transaction);
     let turn = changes.find(|change| moves_elsewhere(change, &above, to));
     if let Some(turn) = turn.filter(|turn| turn.request.is_some()) {
@@ -301,7 +301,7 @@ fn diversion_reason(
 pub(super) fn effects(change: &Transaction) -> &[Effect] {
     match &change.what {
         TransactionPayload::Change(effects) | TransactionPayload::Epoch { effects, .. } => effects,
-        TransactionPayload::Refusal(_) | _ => &[],
+        TransactionPayload::Refusal(_) => &[],
     }
 }
 

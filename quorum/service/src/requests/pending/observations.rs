@@ -5,7 +5,7 @@ use crate::base::Context;
 use crate::base::changes::Goal;
 use quorum_core::completion::Observations;
 use quorum_core::ids::Position;
-use quorum_core::node::internal::has_applied_eviction;
+use quorum_core::node::has_applied_eviction;
 use quorum_core::update::Reached;
 
 /// The service as one request sees it.
@@ -26,7 +26,7 @@ impl Observations for Observer<'_> {
     }
 
     fn replica_has_reached(&self, position: Position) -> bool {
-        self.cx.node.copy().reached(position) != Reached::NotYet
+        self.cx.node.replica().reached(position) != Reached::NotYet
     }
 
     fn unmet_condition(&self) -> Option<String> {

@@ -7,8 +7,7 @@ use crate::requests::late::reconstruct_command;
 use quorum_api::requests::Cancelled;
 use quorum_arbiter::host::now;
 use quorum_core::completion::{AbandonedChangeOutcome, Stage};
-use quorum_core::internal::ClientRequests;
-use quorum_core::node::internal::{Delivery, QUEUE_TIME_MAX};
+use quorum_core::node::{ClientRequests, Delivery, QUEUE_TIME_MAX};
 
 impl PendingChange {
     /// Ends the wait of a client or a late change. Returns the late change that takes its place.

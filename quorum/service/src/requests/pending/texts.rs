@@ -4,8 +4,7 @@ use quorum_api::admin::{Outcome, Problem};
 use quorum_api::exit::Exit;
 use quorum_core::Instant;
 use quorum_core::completion::Stage;
-use quorum_core::node::Answer;
-use quorum_core::node::internal::{Delivery, QUEUE_TIME_MAX};
+use quorum_core::node::{Answer, Delivery, QUEUE_TIME_MAX};
 
 /// Exit code for a timeout.
 const EXIT_TIMED_OUT: u8 = Exit::TimedOut.code();
@@ -24,7 +23,7 @@ pub(super) fn describe_wait(stage: &Stage) -> &str {
         Stage::Owner => "the owner of the quorum disk to respond",
         Stage::EveryNode => "every node to apply the change",
         Stage::Goal(condition) => condition,
-        Stage::Stability | _ => "the result to remain stable",
+        Stage::Stability => "the result to remain stable",
     }
 }
 

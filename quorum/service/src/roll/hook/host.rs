@@ -5,7 +5,7 @@ use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::places::HOST_FILES;
 use quorum_arbiter::keeper::{SpawnedChild, begin_session, unblock_signals};
 use quorum_resources::check_program::describe_exit;
-use scsi::internal::files::{Readers, create_for, write_public};
+use scsi::host::files::{Readers, create_for, write_public};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::process::CommandExt;

@@ -22,7 +22,6 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::change::Verb;
 use quorum_core::ids::Position;
-use quorum_core::level::Level;
 use quorum_core::roll::runner::Work;
 use quorum_core::roll::{Reboot, Stage};
 use std::io;
@@ -114,7 +113,6 @@ fn current_order(cx: &Context) -> Option<(Position, Order)> {
             job: job(&roll.spec.command),
             has_restarted: turn.predates(&cx.node),
             has_lease: cx.node.lease().acts(now()),
-            may_put_off: views.cluster.has_level(Level::FOUR),
         })
     };
     let check = &roll.spec.check;
@@ -144,9 +142,7 @@ fn report(cx: &mut Context, at: Position, reply: Reply) {
         Reply::Outcome(outcome) if turn.outcome.as_ref() != Some(&outcome) => {
             Verb::RecordRoll { node, at, outcome }
         }
-        Reply::Waits(what) if what != turn.waits_for && views.cluster.has_level(Level::FOUR) => {
-            Verb::RecordRollWait { node, at, what }
-        }
+        Reply::Waits(what) if what != turn.waits_for => Verb::RecordRollWait { node, at, what },
         Reply::Outcome(_) | Reply::Waits(_) => return,
     };
     cx.propose(verb, name, String::new());

@@ -7,7 +7,7 @@ use quorum_arbiter::host::node_files::Places;
 use quorum_core::roll::Outcome;
 use quorum_core::roll::runner::Note;
 use quorum_net::files;
-use scsi::internal::lock_file;
+use scsi::host::lock_file;
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;

@@ -9,7 +9,7 @@ use quorum_arbiter::keeper::task::{Ending, Task};
 use quorum_core::roll::Outcome;
 use quorum_core::roll::runner::{Facts, Step, Work, next_step};
 use quorum_net::files;
-use scsi::internal::files::{Readers, create_for};
+use scsi::host::files::{Readers, create_for};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::io::Write;
@@ -56,8 +56,6 @@ pub(super) enum Order {
         job: Job,
         has_lease: bool,
         has_restarted: bool,
-        /// Whether the owner understands a reboot that is put off.
-        may_put_off: bool,
     },
     /// Check whether a program still inhibits the reboot.
     Inhibitors,
@@ -79,8 +77,7 @@ pub(super) fn execute(host: &Host, order: &Order) -> Reply {
             job,
             has_lease,
             has_restarted,
-            may_put_off,
-        } => step(host, *work, job, *has_lease, *has_restarted, *may_put_off).map_err(|why| {
+        } => step(host, *work, job, *has_lease, *has_restarted).map_err(|why| {
             let dir = host.places.state.display();
             format!("cannot keep track of the roll in {dir}: {why}")
         }),
@@ -98,7 +95,6 @@ fn step(
     job: &Job,
     has_lease: bool,
     has_restarted: bool,
-    may_put_off: bool,
 ) -> io::Result<Reply> {
     let boot = boot_id()?;
     let notes = Notes::try_lock(&host.places)?;
@@ -124,7 +120,7 @@ fn step(
         }
         (Step::Reboot, Some(notes)) => {
             notes.write(&job.id, &boot, None)?;
-            notes.write(&job.id, &boot, Some(reboot(host, may_put_off)))?;
+            notes.write(&job.id, &boot, Some(reboot(host)))?;
         }
     }
     Ok(Reply::Waits(None))
@@ -141,10 +137,9 @@ fn earlier_command(host: &Host, job: &Job) -> Option<String> {
     ))
 }
 
-fn reboot(host: &Host, may_put_off: bool) -> Outcome {
+fn reboot(host: &Host) -> Outcome {
     let result = match host.inhibitor() {
-        Some(_) if may_put_off => return Outcome::NeedsReboot,
-        Some(inhibitor) => Err(io::Error::other(inhibitor)),
+        Some(_) => return Outcome::NeedsReboot,
         None => host.reboot(),
     };
     match result {

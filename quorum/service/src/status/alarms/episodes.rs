@@ -8,13 +8,10 @@ use crate::base::question::Question;
 use crate::status::health::Assessment;
 use data_encoding::BASE64;
 use quorum_arbiter::host::now;
-use quorum_core::alarms::internal::{Episodes, Record, Symptom};
-use quorum_core::alarms::{Alarms, Observation};
+use quorum_core::alarms::{Alarms, Episodes, Observation, Record, Symptom};
+use quorum_core::conditions::{Kind, Severity, Subject};
 use quorum_core::history::{self, Entry};
 use quorum_core::ids::{ClusterId, Incarnation, NodeNumber};
-use quorum_core::internal::{Kind, Severity, Subject};
-use quorum_core::level::Level;
-use quorum_core::node::internal::Reporting;
 use quorum_core::{Instant, wire};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -25,7 +22,6 @@ const TEXT_CHARS_MAX: usize = 300;
 
 impl Format for Record {
     const FILE_NAME: &'static str = "episodes";
-    const LEVEL: Level = Level::FOUR;
 
     fn question(&self) -> Question {
         let record = BASE64.encode(&wire::to_bytes(self));
@@ -89,19 +85,16 @@ impl EpisodeDriver {
         symptoms: Option<&[Symptom]>,
     ) {
         self.note_starts(cx);
-        let mut seen = seen.clone();
-        seen.peers
-            .retain(|peer| cx.node.level_of(*peer) >= Some(Record::LEVEL));
         let notices = symptoms
-            .map(|all| self.machine.observe(now(), alarms, &seen, all))
+            .map(|all| self.machine.observe(now(), alarms, seen, all))
             .unwrap_or_default();
         for notice in &notices {
             cx.journal
                 .log_event(notice_text::event(notice, &cx.name_of(cx.me)));
         }
-        let is_source = !notices.is_empty() || alarms.rank(&seen) == 0;
+        let is_source = !notices.is_empty() || alarms.rank(seen) == 0;
         self.record
-            .publish(cx, self.machine.record(), &seen, is_source);
+            .publish(cx, self.machine.record(), seen, is_source);
     }
 
     fn note_starts(&mut self, cx: &Context) {
@@ -109,11 +102,11 @@ impl EpisodeDriver {
             .node
             .reports()
             .get(&cx.me)
-            .map(|state| (cx.me, state.life));
+            .map(|state| (cx.me, state.incarnation));
         let peers = cx
             .node
             .others()
-            .filter_map(|peer| Some((peer.node, peer.life?)));
+            .filter_map(|peer| Some((peer.node, peer.incarnation?)));
         for (node, incarnation) in peers.chain(own) {
             if self.incarnations.insert(node, incarnation) != Some(incarnation) {
                 self.machine.on_started(now(), cx.name_of(node));
@@ -135,7 +128,7 @@ pub(super) fn symptoms(found: &Assessment, interrupted: &BTreeSet<String>) -> Ve
         };
         // Without an owner nothing else is announced, so this text has to name the causes.
         let text = if one.kind == Kind::NoOwner {
-            found.health.summary.join("; ")
+            found.status.health.summary.join("; ")
         } else {
             one.text()
         };

@@ -2,8 +2,8 @@
 
 use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
-use quorum_core::alarms::internal::{Cause, Notice, Step, Symptom};
-use quorum_core::internal::{Kind, Severity};
+use quorum_core::alarms::{Cause, Notice, Step, Symptom};
+use quorum_core::conditions::{Kind, Severity};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 

@@ -9,7 +9,6 @@ use crate::base::question::Question;
 use minicbor::{Decode, Encode};
 use quorum_core::alarms::Observation;
 use quorum_core::ids::{ClusterId, NodeNumber};
-use quorum_core::level::Level;
 use quorum_core::node::Message;
 use quorum_core::wire;
 use quorum_net::files;
@@ -22,8 +21,6 @@ const FILE_BYTES_MAX: u64 = 2 << 20;
 /// How one type of record is stored and sent.
 pub(super) trait Format: Clone + Default + Eq + Encode<()> + for<'b> Decode<'b, ()> {
     const FILE_NAME: &'static str;
-    /// The level of the first program that understands the message.
-    const LEVEL: Level;
 
     fn question(&self) -> Question;
 }
@@ -93,7 +90,7 @@ impl<T: Format> SharedRecord<T> {
         let first = seen.owner.as_ref().or(seen.peers.first());
         let to: Vec<NodeNumber> = (seen.peers.iter().copied())
             .filter(|peer| sends_to_all || Some(peer) == first)
-            .filter(|peer| cx.node.level_of(*peer) >= Some(T::LEVEL) && self.informed.insert(*peer))
+            .filter(|peer| self.informed.insert(*peer))
             .collect();
         if !to.is_empty() {
             let question = serde_json::to_vec(&record.question()).unwrap_or_default();

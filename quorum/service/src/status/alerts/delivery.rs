@@ -8,8 +8,7 @@ use super::{
 use crate::base::clock;
 use crate::base::journal::{Event, unix_micros};
 use quorum_arbiter::host::now;
-use quorum_core::alarms::internal::Step;
-use quorum_core::alarms::{Failure, Loss, Outbox};
+use quorum_core::alarms::{Failure, Loss, Outbox, Step};
 use quorum_core::ids::NodeNumber;
 use quorum_core::views::Alert;
 use std::collections::BTreeMap;

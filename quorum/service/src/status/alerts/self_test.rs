@@ -10,7 +10,7 @@ use crate::base::{Context, clock};
 use quorum_api::admin::Problem;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{AlertTest, TestAlerts};
-use quorum_arbiter::internal::threads::map_concurrently;
+use quorum_arbiter::process::threads::map_concurrently;
 use quorum_core::change::code;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt;

@@ -2,16 +2,16 @@ use super::{Evidence, assess, predict_failover};
 use crate::status::encoder::StatusEncoder;
 use crate::status::resources::Resources;
 use crate::status::{fencing, instances, listing};
-use quorum_api::documents::StatusWithHealth;
-use quorum_api::extensible::Fields;
+use quorum_api::documents::Status;
 use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::database::{Database, Effect, Transaction, TransactionPayload, Value};
 use quorum_core::ids::{ClusterId, Epoch, Incarnation, NodeNumber, Position};
 use quorum_core::membership::DiskStatusUpdate;
-use quorum_core::node::{Message, Node, NodeState, Now, Origin};
+use quorum_core::node::Reports;
+use quorum_core::node::{Message, Node, NodeReport, Now, Origin};
 use quorum_core::placement::{Clock, Votes, WhatIf};
-use quorum_core::resource::{GroupStage, Report, State};
+use quorum_core::resource::{GroupReport, GroupStage, State};
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::update::DatabaseReplica;
 use quorum_core::views::objects_read;
@@ -81,10 +81,10 @@ fn node() -> Node {
         cluster: CLUSTER,
         me: NodeNumber(1),
         fingerprint: String::new(),
-        life: Incarnation(1),
+        incarnation: Incarnation(1),
         times: times(),
         by_signals: false,
-        copy: DatabaseReplica::new(database()),
+        replica: DatabaseReplica::new(database()),
         known: Vec::new(),
         belongs: true,
     };
@@ -105,35 +105,26 @@ fn seat() -> Seat {
 
 /// The service parses each database object once, when it changes. A status of 1024 groups parses
 /// none of them again.
-fn document(node: &Node) -> StatusWithHealth {
+fn document(node: &Node) -> Status {
     let mut groups = Vec::new();
     let mut found = assess(node, &seat(), now(), &Evidence::default(), &mut |group| {
         groups.push(group.document);
     });
     found.status.groups = groups;
-    StatusWithHealth::from(Fields::<StatusWithHealth> {
-        status: found.status,
-        health: Some(found.health),
-        fencing: fencing::documents(node, &times(), now(), node.views().groups.values()).collect(),
-        conditions: Some(listing::documents(&found.conditions)),
-        headline: found.headline,
-        profile: None,
-        group_facts: BTreeMap::new(),
-        roll: None,
-        parents: instances::documents(node, now()),
-    })
+    found.status.fencing =
+        fencing::documents(node, &times(), now(), node.views().groups.values()).collect();
+    found.status.conditions = listing::documents(&found.conditions);
+    found.status.parents = instances::documents(node, now());
+    found.status
 }
 
 #[test]
 fn groups_that_are_encoded_one_by_one_give_the_same_json() {
     let mut whole = document(&node());
     for count in [GROUPS, 1, 0] {
-        whole.status.groups.truncate(count);
+        whole.groups.truncate(count);
         let (mut rest, mut encoder) = (whole.clone(), StatusEncoder::new());
-        rest.status
-            .groups
-            .drain(..)
-            .for_each(|group| encoder.add(&group));
+        rest.groups.drain(..).for_each(|group| encoder.add(&group));
         let fencing = std::mem::take(&mut rest.fencing).into_iter();
         let json: serde_json::Value =
             serde_json::from_slice(&encoder.finish(&rest, fencing).unwrap()).unwrap();
@@ -146,7 +137,7 @@ fn status_of_a_large_cluster_parses_no_object_again() {
     let node = node();
     let before = objects_read();
     let snapshot = node.take_snapshot();
-    let status = document(&snapshot).status;
+    let status = document(&snapshot);
     assert_eq!(status.groups.len(), GROUPS);
     assert_eq!(objects_read(), before);
 }
@@ -173,7 +164,7 @@ fn forecast_for_a_large_cluster_parses_only_changed_objects() {
 #[test]
 fn owner_that_has_not_read_its_log_reports_a_stale_replica() {
     let mut node = node();
-    let is_behind = |node: &Node| document(node).status.is_behind();
+    let is_behind = |node: &Node| document(node).is_behind();
     assert!(!is_behind(&node), "it reports that nobody owns the disk");
     let held = DiskStatusUpdate::Held {
         earlier_until: Instant::ZERO,
@@ -186,24 +177,16 @@ fn owner_that_has_not_read_its_log_reports_a_stale_replica() {
 
 #[test]
 fn running_resource_that_delegates_its_work_gets_a_warning() {
-    let report = Report {
-        assignment: "1.1".parse().unwrap(),
-        stage: GroupStage::Online,
-        why: None,
+    let report = GroupReport {
         resources: [("main".to_owned(), State::Online)].into(),
-        said: BTreeMap::new(),
-        lacks: None,
+        ..GroupReport::new("1.1".parse().unwrap(), GroupStage::Online)
     };
-    let state = NodeState {
-        life: Incarnation(2),
-        number: 1,
+    let state = NodeReport {
         groups: BTreeMap::from([("g0".to_owned(), report)]).into(),
-        has_freezer: true,
-        networks: BTreeMap::new(),
-        size: None,
+        ..NodeReport::new(Incarnation(2), 1)
     };
     let mut node = node();
-    node.message(now(), NodeNumber(2), Message::State(state));
+    node.message(now(), NodeNumber(2), Message::Reports(Reports::own(state)));
     let server = &Resources::of(&node, &node.views().groups["g0"]).documents()["main"];
     let warning = server.why.as_deref().unwrap_or_default();
     assert_eq!(server.state, "online");
@@ -213,13 +196,13 @@ fn running_resource_that_delegates_its_work_gets_a_warning() {
     );
     assert!(warning.contains("--service nfs-ganesha"), "{warning}");
     // The node that sent this report is not a member.
-    let status = document(&node).status;
+    let status = document(&node);
     assert_eq!(status.groups[0].resources["main"].state, "waiting");
 }
 
 #[test]
 fn list_of_conditions_does_not_grow_with_the_groups() {
-    let listed = document(&node()).conditions.unwrap();
+    let listed = document(&node()).conditions;
     let down = Vec::from_iter(listed.iter().filter(|one| one.kind == "group-down"));
     assert_eq!((down.len(), down[49].more), (50, Some(GROUPS as u64 - 50)));
 }

@@ -54,7 +54,7 @@ pub(super) fn check_all_kept(world: &World, hosts: &[u8]) -> Option<String> {
             .iter()
             .filter_map(|host| world.hosts.get(host)?.node.as_ref());
         world.truth.database.knows(position)
-            || nodes.any(|node| node.copy().database().knows(position))
+            || nodes.any(|node| node.replica().database().knows(position))
     };
     let mut answers = world.operators.answers.iter();
     answers.find_map(|(ticket, answer)| match answer {

@@ -54,7 +54,7 @@ pub(super) fn check_right_to_act(world: &mut World, number: u8) -> Option<String
 /// Checks that an owner acknowledges a change of its own epoch only within its self-stop time.
 pub(super) fn check_right_to_answer(world: &World, number: u8, done: Position) -> Option<String> {
     let host = &world.hosts[&number];
-    let epoch = host.node.as_ref()?.copy().position().epoch;
+    let epoch = host.node.as_ref()?.replica().position().epoch;
     if host.standing != NodeRole::Owner || done.epoch != epoch {
         return None;
     }

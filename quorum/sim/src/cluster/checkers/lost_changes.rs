@@ -14,7 +14,7 @@ pub(super) fn check_named(world: &mut World, number: u8) -> Option<String> {
     if host.discarded.is_empty() || !node.has_current_replica(now) {
         return None;
     }
-    let log = node.copy().database().clone();
+    let log = node.replica().database().clone();
     let discarded = std::mem::take(&mut host.discarded);
     let why = discarded.iter().find_map(|one| compare(world, one, &log))?;
     Some(format!("{number} {why}"))
@@ -30,7 +30,7 @@ fn compare(world: &mut World, aside: &SetAsideReplica, log: &Database) -> Option
     if !lost.is_empty() {
         world.count("lost changes are named");
     }
-    let (old, cluster) = (aside.copy.database(), &log.views().cluster);
+    let (old, cluster) = (aside.replica.database(), &log.views().cluster);
     let is_recovered =
         cluster.disk_since.recovered_ms > old.views().cluster.disk_since.recovered_ms;
     // Below level 7, a recovery does not record what it has kept.

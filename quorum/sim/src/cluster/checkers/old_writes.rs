@@ -2,11 +2,11 @@
 //! that disk.
 
 use super::Excuse;
-use crate::arbitration::disk::Nexus;
 use crate::cluster::World;
 use crate::cluster::disk_commands::Client;
 use crate::cluster::mounts::Mount;
 use quorum_core::Instant;
+use quorum_disk_sim::arbitration::disk::Nexus;
 use scsi::reservation::Key;
 use std::collections::BTreeMap;
 

@@ -135,7 +135,7 @@ pub(in crate::cluster) fn check_settled(world: &World) -> Option<String> {
                             && priority(views, other) >= priority(views, group)
                 };
                 let is_open = views.nodes.get(node).is_some_and(|one| {
-                    one.life.is_some() && !one.paused && !one.leaving && !one.evicted
+                    one.incarnation.is_some() && !one.paused && !one.leaving && !one.evicted
                 });
                 let has_instance =
                     |needed: &String| views.instance_on(needed, node).is_some_and(runs);

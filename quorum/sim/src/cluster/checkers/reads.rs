@@ -7,7 +7,7 @@ pub(super) fn check_not_stale(world: &World, number: u8) -> Option<String> {
     let everywhere = world.checkers.everywhere;
     let host = &world.hosts[&number];
     let node = host.node.as_ref().filter(|_| host.is_awake())?;
-    let position = node.copy().position();
+    let position = node.replica().position();
     if position >= everywhere {
         return None;
     }

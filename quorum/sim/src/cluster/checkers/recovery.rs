@@ -6,7 +6,6 @@ use crate::cluster::initial_log::node_name;
 use quorum_core::database::{Database, Value};
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
-use quorum_core::node::internal::Reporting;
 use quorum_core::views::DiskSet;
 
 /// Returns whether a node has left on request. It rejoins only when its service is started again.
@@ -65,7 +64,7 @@ fn describe_replicas(world: &World) -> String {
     for (number, host) in &world.hosts {
         if let Some(node) = &host.node {
             let seat = &world.disks[host.seat.disk].wwid;
-            let copy = summary(node.copy().database());
+            let copy = summary(node.replica().database());
             lines.push(format!("copy of {number}, seated at {seat}: {copy}"));
         }
     }
@@ -127,7 +126,7 @@ pub(super) fn check_recovered(world: &World) -> Option<String> {
     let belongs = |(number, _): &(&u8, _)| world.is_cluster_node(**number);
     let mut hosts = world.hosts.iter().filter(belongs);
     let differs = hosts.find(|(_, host)| {
-        let copy = host.node.as_ref().map(|node| node.copy().database());
+        let copy = host.node.as_ref().map(|node| node.replica().database());
         copy.is_some_and(|copy| copy.standing() == log.standing() && copy.digest() != log.digest())
     });
     if let Some((number, _)) = differs {
@@ -161,7 +160,7 @@ pub(super) fn check_recovered(world: &World) -> Option<String> {
             let state = node.reports().get(&NodeNumber(*number));
             let state = state.and_then(|state| state.groups.get(group));
             let acts = node.lease().acts(world.local_time(*number));
-            let copy = node.copy().position();
+            let copy = node.replica().position();
             Some(format!("{number}: copy {copy}, acts {acts}, {state:?}"))
         });
         let reports: Vec<String> = reports.collect();

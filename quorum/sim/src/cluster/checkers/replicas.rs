@@ -5,7 +5,7 @@ use crate::cluster::World;
 
 pub(super) fn is_equal_at_its_position(world: &mut World, number: u8) -> Option<String> {
     let host = world.hosts.get_mut(&number)?;
-    let database = host.node.as_ref()?.copy().database();
+    let database = host.node.as_ref()?.replica().database();
     let standing = database.standing();
     if host.place == standing {
         return None;
@@ -30,7 +30,7 @@ pub(super) fn check_move(world: &mut World, number: u8) -> Option<String> {
         return None;
     }
     let host = &world.hosts[&number];
-    let (before, position) = (host.checked, host.node.as_ref()?.copy().position());
+    let (before, position) = (host.checked, host.node.as_ref()?.replica().position());
     if position == before {
         return None;
     }
@@ -48,7 +48,7 @@ pub(super) fn check_move(world: &mut World, number: u8) -> Option<String> {
 #[cfg(feature = "script")]
 pub(super) fn check_all_follow_log(world: &World) -> Option<String> {
     world.hosts.iter().find_map(|(number, host)| {
-        let standing = host.node.as_ref()?.copy().database().standing();
+        let standing = host.node.as_ref()?.replica().database().standing();
         let at = standing.position;
         (!world.truth.database.includes(standing))
             .then(|| format!("the copy of {number} stays at {at}, outside the log's history"))

@@ -37,15 +37,14 @@ impl Silence {
     ///
     /// Ignores grants for an earlier incarnation of this node, or for a heartbeat that it has
     /// forgotten. Also ignores a sender if this node knows of a quorum disk change that the sender
-    /// missed. With `needs_grants` (protocol level 2 and later), a heartbeat does not end the
+    /// missed. A heartbeat does not end the
     /// silence.
     pub(crate) fn on_datagram(
         &mut self,
         now: Instant,
         datagram: &Datagram,
         old: Duration,
-        life: Incarnation,
-        needs_grants: bool,
+        incarnation: Incarnation,
     ) {
         self.note_disk_change(datagram.disk_since.unwrap_or_default());
         if datagram
@@ -61,7 +60,7 @@ impl Silence {
                 _ => None,
             },
             Body::Grant(grant)
-                if grant.answers.life == life && grant.answers.number > forgotten =>
+                if grant.answers.incarnation == incarnation && grant.answers.number > forgotten =>
             {
                 grant.proof
             }
@@ -71,7 +70,7 @@ impl Silence {
             return;
         }
         self.heard_at = now;
-        if !needs_grants || matches!(datagram.body, Body::Grant(_)) {
+        if matches!(datagram.body, Body::Grant(_)) {
             (self.since, self.stalled) = (now, Duration::ZERO);
             self.from = datagram.from.0;
         }

@@ -33,7 +33,7 @@ pub(super) fn check_replica_is_committed(world: &mut World, number: u8) -> Optio
     let (now, is_past_one_disk) = (world.local_time(number), world.uses_disk_set());
     let host = world.hosts.get_mut(&number)?;
     let node = host.node.as_ref()?;
-    let position = node.copy().position();
+    let position = node.replica().position();
     let before = std::mem::replace(&mut host.checked, position);
     let is_member = matches!(node.role(now), Role::Member { .. });
     // In a cluster with a single quorum disk, the disk may lose a record that a replica has.
@@ -44,7 +44,11 @@ pub(super) fn check_replica_is_committed(world: &mut World, number: u8) -> Optio
         return None;
     }
     // A node that has not heard of a recovery may still catch up with the history before it.
-    if !is_member && world.truth.was_committed(node.copy().database().standing()) {
+    if !is_member
+        && world
+            .truth
+            .was_committed(node.replica().database().standing())
+    {
         return None;
     }
     // The record itself determines which disks vote on it.

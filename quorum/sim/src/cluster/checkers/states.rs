@@ -4,19 +4,15 @@
 use crate::cluster::World;
 use crate::cluster::transitions::NodeRole;
 use quorum_core::ids::NodeNumber;
-use quorum_core::node::Message;
-use quorum_core::node::internal::{NodeReport, Reporting, reported_nodes};
+use quorum_core::node::{Message, NodeReport};
 
 /// Returns the nodes whose states `message` updates.
 pub(crate) fn updated_by(message: &Message, sender: u8) -> Vec<u8> {
     match message {
         Message::Reports(reports) => {
-            let nodes = reported_nodes(reports, NodeNumber(sender));
+            let nodes = reports.nodes(NodeNumber(sender));
             nodes.iter().map(|node| node.0).collect()
         }
-        Message::State(_) | Message::StateDelta(_) => vec![sender],
-        Message::States(states) => states.keys().map(|node| node.0).collect(),
-        Message::StateDeltas(deltas) => deltas.keys().map(|node| node.0).collect(),
         _ => Vec::new(),
     }
 }
@@ -29,7 +25,7 @@ fn state_on(world: &World, holder: u8, subject: u8) -> Option<&NodeReport> {
 /// Checks that `holder` has the same state as `subject`, if it has the same version.
 pub(super) fn check_same_content(world: &World, holder: u8, subject: u8) -> Option<String> {
     let (held, actual) = state_on(world, holder, subject).zip(state_on(world, subject, subject))?;
-    ((held.life, held.number) == (actual.life, actual.number) && held != actual)
+    ((held.incarnation, held.number) == (actual.incarnation, actual.number) && held != actual)
         .then(|| format!("{holder} has a wrong state of {subject}: {held:?}, not {actual:?}"))
 }
 

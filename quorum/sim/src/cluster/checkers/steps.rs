@@ -1,8 +1,7 @@
 //! Checks that a resource starts only under a lease, and after all steps of that same start have
 //! succeeded in order.
 
-use quorum_core::resource::internal::{Step, StepAnswer, StepId};
-use quorum_core::resource::{Order, Unit};
+use quorum_core::resource::{Order, Step, StepAnswer, StepId, Unit};
 use std::collections::BTreeMap;
 
 const START_STEPS: [Step; 4] = [Step::Secrets, Step::Disks, Step::Gate, Step::Files];

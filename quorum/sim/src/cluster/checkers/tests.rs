@@ -2,21 +2,20 @@
 //! violation.
 
 use super::{Checkers, Excuse, rights, sets, states};
-use crate::clock::Clock;
 use crate::cluster::World;
 use crate::cluster::initial_log::{GROUPS, admission, node_name};
 use crate::cluster::plan::{run_until_recovered, survive_machine_loss};
 use crate::cluster::step::Step;
 use crate::cluster::transitions::NodeRole;
-use crate::rng::Rng;
 use quorum_core::arbitration::Mode;
 use quorum_core::database::{Database, Effect, Key, Transaction, TransactionPayload, Value};
 use quorum_core::ids::{NodeNumber, Position};
-use quorum_core::node::Message;
-use quorum_core::node::internal::Reporting;
+use quorum_core::node::{Message, Reports};
 use quorum_core::resource::Order;
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::update::DatabaseReplica;
+use quorum_disk_sim::clock::Clock;
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -316,7 +315,7 @@ fn a_wrong_state_of_another_node_is_reported() {
     let had_freezer = forged.has_freezer;
     forged.number += 1;
     world.with_node(member, |node, now| {
-        node.message(now, from, Message::State((&forged).into()));
+        node.message(now, from, Message::Reports(Reports::own(forged.clone())));
     });
     let violation = states::check_converged(&world).unwrap();
     assert!(violation.contains("lacks the state of"), "{violation}");

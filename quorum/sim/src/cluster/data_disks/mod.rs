@@ -13,12 +13,11 @@ use super::World;
 use super::initial_log::{GROUPS, node_name};
 use super::step::Step;
 use quorum_core::Instant;
-use quorum_core::ids::Position;
-use quorum_core::resource::StorageAccess;
-use quorum_core::resource::internal::{
-    Chore, Disk, HeldDisk, Holder, Holdings, NodeId, Reach, Record, Source, Step as OrderStep,
-    StepAnswer, StepId, Stepping, Update, chores, records, set_reserving,
+use quorum_core::data_disks::{
+    Chore, Disk, HeldDisk, Holder, Holdings, NodeId, Reach, Record, Source, Update, chores, records,
 };
+use quorum_core::ids::Position;
+use quorum_core::resource::{Step as OrderStep, StepAnswer, StepId, Stepping, StorageAccess};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -138,7 +137,7 @@ impl World {
         });
         for key in Vec::from_iter(ended.map(|(key, _)| key.clone())) {
             // A stop waits only briefly for its teardown, which takes long without a path.
-            self.with_node(host, |node, now| set_reserving(node, now, &key.1, false));
+            self.with_node(host, |node, now| node.set_reserving(now, &key.1, false));
             let disks = &mut self.data_disks;
             if disks.cut.contains(&key) {
                 continue;
@@ -162,7 +161,7 @@ impl World {
             let may_act = self.storage_access(host, &group, at) == Some(StorageAccess::Granted);
             if may_act && self.try_to_take(host, &group, at) {
                 self.answer_order_step(host, id, StepAnswer::Done);
-                self.with_node(host, |node, now| set_reserving(node, now, &group, true));
+                self.with_node(host, |node, now| node.set_reserving(now, &group, true));
             }
         }
     }
@@ -241,7 +240,7 @@ impl World {
         let Some(node) = node.filter(|node| now < node.lease().acts_until) else {
             return;
         };
-        let (views, seen) = (node.views(), node.seen_nodes(now));
+        let (views, seen) = (node.views(), node.node_facts(now));
         let Some(me) = views.nodes.get(&node_name(host)) else {
             return;
         };

@@ -5,11 +5,11 @@ use crate::cluster::initial_log::{GROUPS, apply_verb, database, node_name};
 use crate::cluster::plan::{heal_and_check, pick};
 use crate::cluster::random_runs::play;
 use crate::cluster::{Report, World};
-use crate::rng::Rng;
 use quorum_core::change::{NewResource, Setting, Verb};
 use quorum_core::database::Database;
 use quorum_core::level::Level;
 use quorum_core::node::Node;
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 /// Simulates the cluster generated from `seed`, with a data disk for each group.

@@ -2,18 +2,18 @@
 //! keep working during the faults and repairs of the other features.
 
 use super::server::Disk;
-use super::{DatabaseState, Databases, GROUP, ORDER_DELAY, TICK};
-use super::{create_request, placement_settings};
+use super::{
+    DatabaseState, Databases, GROUP, ORDER_DELAY, TICK, create_request, placement_settings,
+};
 use crate::cluster::World;
 use crate::cluster::initial_log::{apply_verb, node_name};
 use crate::cluster::plan::{pick, recovery_timeout};
 use crate::cluster::step::Step;
-use crate::rng::Rng;
 use quorum_core::change::{Setting, Verb};
 use quorum_core::copies::Phase;
-use quorum_core::copies::internal::is_recorded;
 use quorum_core::database::Database;
 use quorum_core::views::Copies;
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 const COPIES_MAX: u8 = 3;
@@ -45,7 +45,7 @@ impl Databases<'_> {
         for number in self.numbers() {
             let disk = &mut self.server(number).disk;
             let is_foreign = disk.identity.is_some_and(|own| own != identity);
-            if is_foreign && !is_recorded(&record, &node_name(number)) {
+            if is_foreign && !record.is_recorded(&node_name(number)) {
                 *disk = Disk::default();
                 self.world.count("operator: empties an abandoned copy");
             }

@@ -38,14 +38,14 @@ pub use script::DatabaseScript;
 
 use super::World;
 use super::initial_log::{database, node_name};
-use crate::clock::Clock;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::{NewResource, Setting, Verb};
 use quorum_core::copies::Phase;
 use quorum_core::level::Level;
-use quorum_core::resource::{News, Unit};
+use quorum_core::resource::{ResourceUpdate, Unit};
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::views::Group;
+use quorum_disk_sim::clock::Clock;
 use server::{RunState, Server, Worker};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -228,7 +228,7 @@ impl<'a> Databases<'a> {
     fn report_failure(&mut self, number: u8, unit: Unit, why: &str) {
         self.world.host(number).monitors.forget(&unit);
         self.world
-            .send_monitor_updates(number, [News::Failed(unit, why.into())]);
+            .send_monitor_updates(number, [ResourceUpdate::Failed(unit, why.into())]);
     }
 
     /// Advances a worker as far as the service allows, and stops it when its group is released.

@@ -5,17 +5,16 @@ use super::server::{Disk, RunState};
 use super::{Databases, GROUP, start_cluster};
 use crate::cluster::initial_log::node_name;
 use crate::cluster::plan::repair_all;
-use crate::rng::Rng;
 use quorum_core::change::{Setting, Verb};
 use quorum_core::copies::Phase;
 use quorum_core::views::Group;
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 const FAULTS_PER_RUN: u32 = 25;
 
 /// The statistics of a world with a database.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct DatabaseTally {
     /// Number of acknowledged writes that survived.
     pub writes: u64,

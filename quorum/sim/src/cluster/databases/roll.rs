@@ -1,9 +1,9 @@
 //! A rolling reboot under a stream of writes, during which the owner loses power.
 
 use super::{DatabaseTally, Databases, start_cluster};
-use crate::rng::Rng;
 use quorum_core::change::Verb;
 use quorum_core::roll::{Reboot, Spec};
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 const POWER_LOSSES: u32 = 3;

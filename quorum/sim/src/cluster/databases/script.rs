@@ -28,10 +28,8 @@ use crate::cluster::World;
 use crate::cluster::initial_log::node_name;
 use crate::typed::{Words, verb};
 use goldenscript::{Command, Context};
-use quorum_core::copies::Phase;
-use quorum_core::copies::internal::MoveLosses;
+use quorum_core::copies::{MoveLosses, Phase};
 use quorum_core::node::Answer;
-use quorum_core::node::internal::Reporting;
 use std::error::Error;
 use std::time::Duration;
 

@@ -2,8 +2,7 @@
 
 use super::service::Service;
 use quorum_core::Instant;
-use quorum_core::copies::internal::{Content, Doubt, LastRun, LogHistory, Provenance};
-use quorum_core::copies::{Lineage, Phase};
+use quorum_core::copies::{Content, Doubt, LastRun, Lineage, LogHistory, Phase, Provenance};
 use quorum_core::ids::Position;
 use quorum_core::resource::Unit;
 use std::collections::BTreeSet;

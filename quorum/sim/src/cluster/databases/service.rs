@@ -5,16 +5,12 @@ use super::server::{Disk, RunState};
 use super::{Databases, GROUP, RESOURCE};
 use crate::cluster::initial_log::node_name;
 use quorum_core::Instant;
-use quorum_core::copies::internal::{
-    Circumstances, Comparison, Content, Provenance, first_entry, may_lose_partition,
-    pending_refill, set_circumstances,
-};
 use quorum_core::copies::{
-    Action, Data, Inspection, Lineage, Link, LocalCopyState, Phase, Question, RemoteDataPresence,
-    ReplicaController, ReplicationContext, Role,
+    Action, Circumstances, Comparison, Content, Data, Inspection, Lineage, Link, LocalCopyState,
+    Phase, Provenance, Question, RemoteDataPresence, ReplicaController, ReplicationContext, Role,
+    may_lose_partition,
 };
 use quorum_core::ids::Position;
-use quorum_core::internal::outputs::CopyAction;
 use quorum_core::node::Answer;
 use quorum_core::views::Group;
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,11 +56,11 @@ fn format_set(names: &BTreeSet<String>) -> String {
 impl Databases<'_> {
     pub(super) fn poll_service(&mut self, number: u8) {
         let (host, now) = (&self.world.hosts[&number], self.world.now);
-        let (life, is_awake) = (host.incarnation, host.is_awake());
+        let (incarnation, is_awake) = (host.incarnation, host.is_awake());
         let service = &mut self.server(number).service;
-        if service.incarnation != life {
+        if service.incarnation != incarnation {
             *service = Service {
-                incarnation: life,
+                incarnation,
                 ..Service::default()
             };
         }
@@ -108,7 +104,7 @@ impl Databases<'_> {
             }
         }
         let server = self.server(number);
-        if let Some(first) = duty.record.as_ref().map(first_entry) {
+        if let Some(first) = duty.record.as_ref().map(|record| record.first_at) {
             let is_other_group = std::mem::replace(&mut server.joined, first) != first;
             let own = server.provenance.filter(|_| !is_other_group);
             server.provenance = own.map(|own| own.with_record(&duty));
@@ -117,7 +113,7 @@ impl Databases<'_> {
             self.execute_action(number, &duty, action);
         }
         let mut copy = self.inspect(number, &duty);
-        set_circumstances(&mut copy, self.circumstances(number, &duty));
+        copy.circumstances = self.circumstances(number, &duty);
         let server = self.server(number);
         server.provenance = Provenance::after(&duty, &copy);
         server.service.report.is_restored = copy.is_restored();
@@ -152,7 +148,7 @@ impl Databases<'_> {
             let is_away = !duty.present.contains(*name);
             modes.is_strict && !modes.is_asynchronous(name) && (is_away || follows)
         };
-        let is_decided = pending_refill(duty, server.refilled).is_some();
+        let is_decided = duty.pending_refill(server.refilled).is_some();
         let mut reports = server.service.peer_reports.iter();
         let restored =
             reports.find(|(of, one)| one.is_restored && duty.present.contains(&node_name(**of)));
@@ -187,14 +183,14 @@ impl Databases<'_> {
         let mut duty = ReplicationContext::default();
         (duty.me, duty.group) = (me, GROUP.into());
         (duty.assignment, duty.record) = (group.assignment.clone(), group.copies.clone());
-        duty.epochs = node.copy().database().epoch_history().clone();
+        duty.epochs = node.replica().database().epoch_history().clone();
         duty.is_forced = duty.record.iter().any(|one| one.accepted != server.history);
         duty.is_fresh = node.lease().acts(self.world.local_time(number));
         duty.present = heard
             .filter(|name| !group.replication.is_asynchronous(name))
             .collect();
         duty.answering.clone_from(&duty.present);
-        (duty.keeps_marks, duty.acks) = (true, group.replication.acks);
+        duty.acks = group.replication.acks;
         duty.others = self.data_on_others(number, group);
         Some(duty)
     }
@@ -351,8 +347,8 @@ impl Databases<'_> {
 
     fn execute_action(&mut self, number: u8, duty: &ReplicationContext, action: Action) {
         let (name, record) = (self.next_id(), duty.record.as_ref());
-        let text = match action.into() {
-            CopyAction::Record(proposal) => {
+        let text = match action {
+            Action::Record(proposal) => {
                 let question = proposal.question.clone();
                 let current = BTreeSet::from_iter(question.current.iter().cloned());
                 let misses = proposal
@@ -368,22 +364,22 @@ impl Databases<'_> {
                     misses.unwrap_or_default()
                 )
             }
-            CopyAction::Create(_) => {
+            Action::Create(_) => {
                 self.server(number).disk.identity = Some(name);
                 "creates the data".into()
             }
-            CopyAction::Follow(_) => return self.attach(number, duty, true),
-            CopyAction::Continue(_) => return self.attach(number, duty, false),
-            CopyAction::Part(_) => {
+            Action::Follow(_) => return self.attach(number, duty, true),
+            Action::Continue(_) => return self.attach(number, duty, false),
+            Action::Part(_) => {
                 let RunState::Standby(source) = &mut self.server(number).run else {
                     return;
                 };
                 *source = None;
                 "leaves its primary".into()
             }
-            CopyAction::WaitFor(_, nodes) => self.wait_for(number, nodes, None),
-            CopyAction::WaitForAny(_, nodes, acks) => self.wait_for(number, nodes, Some(acks)),
-            CopyAction::Promote(_, nodes) => {
+            Action::WaitFor(_, nodes) => self.wait_for(number, nodes, None),
+            Action::WaitForAny(_, nodes, acks) => self.wait_for(number, nodes, Some(acks)),
+            Action::Promote(_, nodes) => {
                 let server = self.server(number);
                 let both = server.worker.as_mut().zip(server.disk.lineage());
                 let (worker, mut lineage) = both.expect("a whole copy wants it");
@@ -392,9 +388,9 @@ impl Databases<'_> {
                 server.disk.starts = lineage.starts;
                 format!("starts closed, and {}", self.wait_for(number, nodes, None))
             }
-            CopyAction::Open(_) => return self.open(number, duty),
-            CopyAction::Refuse(_, why) => return self.fail(number, &why),
-            CopyAction::Finish(_) => {
+            Action::Open(_) => return self.open(number, duty),
+            Action::Refuse(_, why) => return self.fail(number, &why),
+            Action::Finish(_) => {
                 let worker = self.server(number).worker.iter_mut();
                 worker.for_each(|worker| worker.phase = Phase::Steady);
                 "has stopped".into()
@@ -473,7 +469,7 @@ impl Databases<'_> {
         let mut text = "continues";
         if may_give_up {
             text = "follows as it is";
-            let refill = pending_refill(duty, server.refilled);
+            let refill = duty.pending_refill(server.refilled);
             server.refilled = refill.or(server.refilled);
             server.history = duty.record.as_ref().and_then(|one| one.accepted);
             server.provenance = Some(Provenance::following(duty));

@@ -3,10 +3,9 @@
 use super::GROUP;
 use crate::cluster::World;
 use crate::cluster::initial_log::node_name;
+use quorum_core::foreign_guests::{Origin, Process, due_updates, is_departure_logged};
 use quorum_core::guest::Notice;
-use quorum_core::guest::internal::{Origin, Process, due_updates, is_departure_logged};
 use quorum_core::migration::GUEST;
-use quorum_core::node::internal::Reporting;
 use std::collections::BTreeMap;
 
 impl World {

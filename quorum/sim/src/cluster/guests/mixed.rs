@@ -6,12 +6,12 @@ use crate::cluster::World;
 use crate::cluster::initial_log::apply_verb;
 use crate::cluster::ordered_runs::set;
 use crate::cluster::plan::pick;
-use crate::phases::run_recovery_phase;
-use crate::rng::Rng;
 use quorum_core::Instant;
 use quorum_core::change::{NewResource, Verb};
 use quorum_core::database::Database;
 use quorum_core::migration::{GUEST, source_side, target_side};
+use quorum_disk_sim::phases::run_recovery_phase;
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 /// How long a fault waits for a requested migration to begin.

@@ -3,7 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `libvirt` | the guest's processes, and the phases of a migration |
-//! | `workers` | the resource and the migration steps, modelled on `quorum::kinds::vm` |
+//! | `workers` | the resource and the migration steps, modelled on `quorum_resources::kinds::vm` |
 //! | `scenarios` | one fault at every moment of a migration, and random worlds |
 //! | `mixed` | the guest as one feature of a mixed run |
 //! | `script` | scripted worlds |
@@ -138,9 +138,9 @@ impl World {
 #[cfg(test)]
 mod tests {
     use super::{Qemu, World};
-    use crate::clock::Clock;
     use quorum_core::arbitration::Mode;
     use quorum_core::times::{ClusterTimes, Profile};
+    use quorum_disk_sim::clock::Clock;
 
     /// Returns the violations for running processes with these memory versions, one per host.
     fn violations(memories: &[u64]) -> Vec<String> {

@@ -2,20 +2,20 @@
 //! many faults at random.
 
 use super::GROUP;
-use crate::clock::Clock;
 use crate::cluster::World;
 use crate::cluster::checkers::Checkers;
 use crate::cluster::initial_log::node_name;
 use crate::cluster::plan::{Report, repair_all, run_until_recovered};
 use crate::cluster::world::Fault;
-use crate::rng::Rng;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::{NewResource, Setting, Verb};
 use quorum_core::level::Level;
 use quorum_core::migration::{GUEST, group_of_side, source_side, target_side};
 use quorum_core::node::Guards;
-use quorum_core::resource::News;
+use quorum_core::resource::ResourceUpdate;
 use quorum_core::times::{ClusterTimes, Profile};
+use quorum_disk_sim::clock::Clock;
+use quorum_disk_sim::rng::Rng;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -157,7 +157,10 @@ pub(super) fn end_workers(world: &mut World, side: fn(&str) -> String) {
         for (unit, _) in world.hosts[&number].monitors.active_units() {
             if group_of_side(&unit.group).is_some_and(|group| side(group) == unit.group) {
                 world.host(number).monitors.forget(&unit);
-                world.send_monitor_updates(number, [News::Failed(unit, "it has ended".into())]);
+                world.send_monitor_updates(
+                    number,
+                    [ResourceUpdate::Failed(unit, "it has ended".into())],
+                );
             }
         }
     }
@@ -180,7 +183,7 @@ impl World {
         let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
         // Cover both the oldest and the newest protocol level.
         let level = if seed % 2 == 1 {
-            Level::ONE
+            Level::OLDEST
         } else {
             Level::NEWEST
         };
@@ -285,7 +288,7 @@ fn event_counts_per_move() -> [u64; MIGRATION_CASES.len()] {
 }
 
 /// Returns the number of scenarios with a guest. They are numbered after those of
-/// [`lives`](crate::cluster::lives).
+/// [`incarnations`](crate::cluster::lives).
 #[must_use]
 pub fn guest_scenario_count() -> u64 {
     event_counts_per_move().iter().sum::<u64>() * FAULTS.len() as u64

@@ -5,9 +5,9 @@ use super::{GROUP, HostGuestState};
 use crate::cluster::World;
 use crate::cluster::initial_log::node_name;
 use crate::cluster::step::Step as Happening;
-use quorum_core::guest::internal::process_to_adopt;
+use quorum_core::foreign_guests::process_to_adopt;
 use quorum_core::migration::{GUEST, MIGRATION_ID_PARAMETER, Step, TARGET, Verdict, group_of_side};
-use quorum_core::resource::{News, Spec, Unit};
+use quorum_core::resource::{ResourceUpdate, Spec, Unit};
 use std::time::Duration;
 
 fn is_guest_unit(unit: &Unit) -> bool {
@@ -15,10 +15,10 @@ fn is_guest_unit(unit: &Unit) -> bool {
 }
 
 impl World {
-    /// Returns whether `news` is a premature `Online`. The simulated monitors report a start at
+    /// Returns whether `update` is a premature `Online`. The simulated monitors report a start at
     /// once, but guest workers need time.
-    pub(in crate::cluster) fn is_premature_online(&self, news: &News) -> bool {
-        self.guests.enabled && matches!(news, News::Online(unit) if is_guest_unit(unit))
+    pub(in crate::cluster) fn is_premature_online(&self, update: &ResourceUpdate) -> bool {
+        self.guests.enabled && matches!(update, ResourceUpdate::Online(unit) if is_guest_unit(unit))
     }
 
     /// Returns whether all that the host has of the group is the worker of a guest that has left.
@@ -36,14 +36,17 @@ impl World {
             .get(&number)
             .map(|site| site.online.clone());
         for (unit, text) in online.into_iter().flatten() {
-            self.send_worker_update(number, News::Says(unit, text));
+            self.send_worker_update(number, ResourceUpdate::Says(unit, text));
         }
     }
 
-    fn send_worker_update(&mut self, number: u8, news: News) {
-        self.trace(number, || format!("{news:?}"));
-        let life = self.hosts[&number].incarnation;
-        self.schedule(Duration::ZERO, Happening::Monitors(number, life, news));
+    fn send_worker_update(&mut self, number: u8, update: ResourceUpdate) {
+        self.trace(number, || format!("{update:?}"));
+        let incarnation = self.hosts[&number].incarnation;
+        self.schedule(
+            Duration::ZERO,
+            Happening::Monitors(number, incarnation, update),
+        );
     }
 
     /// Advances every worker as far as possible.
@@ -108,7 +111,7 @@ impl World {
                 self.host(number).monitors.forget(unit);
                 self.send_worker_update(
                     number,
-                    News::Failed(unit.clone(), "the guest has crashed".into()),
+                    ResourceUpdate::Failed(unit.clone(), "the guest has crashed".into()),
                 );
             }
             return;
@@ -127,8 +130,8 @@ impl World {
             .host_state_mut(number)
             .online
             .insert(unit.clone(), status.clone());
-        self.send_worker_update(number, News::Says(unit.clone(), status));
-        self.send_worker_update(number, News::Online(unit.clone()));
+        self.send_worker_update(number, ResourceUpdate::Says(unit.clone(), status));
+        self.send_worker_update(number, ResourceUpdate::Online(unit.clone()));
     }
 
     fn start_guest(&mut self, number: u8, unit: &Unit, spec: &Spec) {

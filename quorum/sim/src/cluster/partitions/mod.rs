@@ -1,31 +1,13 @@
-//! Simulates one lasting partition of a healthy cluster, and checks which side wins. The network
-//! links stay up throughout.
-//!
-//! A seed chooses the nodes, the disks, latency and loss, which nodes may run groups, and the cut.
-//! Besides everything that must always hold:
-//!
-//! * a side that may run groups wins against one that may not, and otherwise a majority wins; in
-//!   every other case the owner stays, provided that its side reaches enough disks;
-//! * no lease on the winning side ends, if it wins by a majority or keeps the disk;
-//! * in the end the winning side runs every group;
-//! * the disk changes hands once, or twice if links break at random, and then stays.
-//!
-//! Packet loss may delay the side that should win the disk. With packet loss, the test therefore
-//! requires a side to win only if it is a majority. If links break at random, a lost heartbeat can
-//! also complete a majority, which takes the disk late, but only once.
-
-pub(super) mod failover;
-
 use super::World;
 use super::initial_log::{GROUPS, node_name};
 use super::plan::{Report, pick, run_until_recovered};
-use crate::clock::Clock;
-use crate::rng::Rng;
 use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::Verb;
 use quorum_core::level::Level;
 use quorum_core::times::{ClusterTimes, Profile};
+use quorum_disk_sim::clock::Clock;
+use quorum_disk_sim::rng::Rng;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -189,7 +171,7 @@ fn choose_workers(world: &mut World, rng: &mut Rng) -> Nodes {
         for number in all.iter().filter(|number| !workers.contains(number)) {
             let lacks = GROUPS.map(|group| (group.to_owned(), "no program".to_owned()));
             world.with_node(*number, |node, now| {
-                node.set_unfit_groups(now, lacks.into());
+                node.set_obstacles(now, lacks.into(), [].into());
             });
         }
         // Groups that are already running would otherwise stay on an unfit node.
@@ -280,11 +262,10 @@ impl Partition {
     /// Returns how much longer an owner that has lost most nodes may wait before it takes their
     /// groups.
     fn remaining_tolerance(&self, world: &World) -> Duration {
-        let views = world.truth.database.views();
         // Behind a dead switch, a successor is as alone as the first owner.
         let is_on_smaller_side = self.cut == Cut::DeadSwitch || world.owner() == Some(self.owner);
         let has_lost_most = self.far.len() > self.near.len() && is_on_smaller_side;
-        if has_lost_most && views.cluster.has_level(Level::FOUR) {
+        if has_lost_most {
             let observed = world.times.lease * PARTITION_LEASES;
             (TOLERANCE + world.times.lease * 2).saturating_sub(observed)
         } else {

@@ -126,7 +126,7 @@ impl PowerDevices {
 
 impl World {
     pub(super) fn execute_power_output(&mut self, number: u8, output: PowerOutput) {
-        let life = self.hosts[&number].incarnation;
+        let incarnation = self.hosts[&number].incarnation;
         match output {
             PowerOutput::Run(run) => {
                 let node = self.truth.database.views().nodes.get(&run.node);
@@ -134,19 +134,21 @@ impl World {
                     let text = format!("{number} switches {} off without a request", run.node);
                     self.checkers.record_violation(self.now, text);
                 }
-                let id = (number, life, run.run);
+                let id = (number, incarnation, run.run);
                 let delay = self.power.behaviour(plug_of(&run)).agent_delay;
                 self.power.agents.insert(id, run);
                 self.schedule(AGENT_TIME + delay, Step::Power(PowerStep::Act(id)));
             }
             PowerOutput::Prolong { until } => {
                 let now = self.local_time(number);
-                let own = (number, life, 0)..=(number, life, u64::MAX);
+                let own = (number, incarnation, 0)..=(number, incarnation, u64::MAX);
                 let own = self.power.agents.range_mut(own).map(|(_, run)| run);
                 own.filter(|run| now < run.until)
                     .for_each(|run| run.until = until);
             }
-            PowerOutput::Kill { run } => drop(self.power.agents.remove(&(number, life, run))),
+            PowerOutput::Kill { run } => {
+                drop(self.power.agents.remove(&(number, incarnation, run)));
+            }
             PowerOutput::Event(event) => self.journal_power(number, &event.to_string()),
         }
     }
@@ -154,8 +156,8 @@ impl World {
     pub(super) fn step_power(&mut self, step: PowerStep) {
         match step {
             PowerStep::Act(id) => self.finish_agent(id),
-            PowerStep::Result((number, life, run), result) => {
-                if self.hosts[&number].incarnation == life {
+            PowerStep::Result((number, incarnation, run), result) => {
+                if self.hosts[&number].incarnation == incarnation {
                     self.with_node(number, |node, now| node.on_agent_result(now, run, result));
                 }
             }

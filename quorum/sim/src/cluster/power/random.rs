@@ -5,12 +5,11 @@ use crate::cluster::initial_log::{GROUPS, apply_effects, apply_verb, database, n
 use crate::cluster::plan::{heal_and_check, pick};
 use crate::cluster::random_runs::play;
 use crate::cluster::{Report, World};
-use crate::phases::run_recovery_phase;
-use crate::rng::Rng;
 use quorum_core::change::{Setting, Verb};
 use quorum_core::database::{Database, Effect};
 use quorum_core::level::Level;
-use quorum_core::power::internal::method_id;
+use quorum_disk_sim::phases::run_recovery_phase;
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 const FAULT_PHASE: Duration = Duration::from_mins(2);
@@ -61,7 +60,12 @@ fn log_with_passed_tests(nodes: u8) -> Database {
     let mut log = initial_log(nodes);
     let effects = Vec::from_iter(log.views().nodes.values().map(|node| {
         let key = format!("nodes/{}/power_passed", node.name);
-        let ids = Vec::from_iter(node.power.methods.iter().map(method_id));
+        let ids = Vec::from_iter(
+            node.power
+                .methods
+                .iter()
+                .map(quorum_core::power::Method::id),
+        );
         Effect::Set(key.parse().expect("a valid key"), ids.into())
     }));
     apply_effects(&mut log, effects);

@@ -15,7 +15,6 @@ use super::{Behaviour, Defect, host_of};
 use crate::cluster::World;
 use crate::typed::{Words, span};
 use quorum_core::ids::NodeNumber;
-use quorum_core::power::internal::test_result;
 use quorum_core::views::Node;
 use std::time::Duration;
 
@@ -38,7 +37,7 @@ impl World {
             "tests" => {
                 let nodes = self.truth.database.views().nodes.values();
                 let lines = nodes.flat_map(|Node { name, power, .. }| {
-                    let results = power.methods.iter().map(|one| test_result(power, one));
+                    let results = power.methods.iter().map(|one| power.test_result(one));
                     results.map(move |result| format!("{name}: {result:?}\n"))
                 });
                 return Ok(lines.collect());

@@ -7,12 +7,11 @@ use crate::cluster::initial_log::{GROUPS, database, node_name};
 use crate::cluster::plan::{clear_failure_records, heal_and_check, pick, repair_all};
 use crate::cluster::random_runs::play;
 use crate::cluster::{Report, World};
-use crate::rng::Rng;
 use quorum_core::change::Verb;
 use quorum_core::level::Level;
-use quorum_core::placement::roll_progress;
 use quorum_core::roll::{Outcome, Reboot, Spec, Stage};
 use quorum_core::views::{Group, Node, Views};
+use quorum_disk_sim::rng::Rng;
 use std::time::Duration;
 
 const FAULT_PHASE: Duration = Duration::from_mins(3);
@@ -177,10 +176,12 @@ impl World {
                         self.hosts[&owner]
                             .node
                             .as_ref()?
-                            .seen(self.local_time(owner)),
+                            .facts(self.local_time(owner)),
                     )
                 });
-                let turns = roll_progress(database, &seen.unwrap_or_default(), self.wall_clock());
+                let turns = seen
+                    .unwrap_or_default()
+                    .roll_progress(database, self.wall_clock());
                 let text = format!("the roll does not finish: {roll:?} {turns:?}");
                 self.checkers.record_violation(self.now, text);
             }

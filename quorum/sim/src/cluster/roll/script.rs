@@ -15,9 +15,7 @@ use super::POLL_INTERVAL;
 use crate::cluster::World;
 use crate::cluster::initial_log::node_name;
 use crate::typed::Words;
-use quorum_core::placement::roll_progress;
-use quorum_core::resource::News;
-use quorum_core::resource::internal::Job;
+use quorum_core::resource::{Job, ResourceUpdate};
 use quorum_core::roll::{Outcome, Stage};
 use std::time::Duration;
 
@@ -73,20 +71,20 @@ impl World {
         let (unit, _) = units
             .find(|(unit, _)| unit.group == group)
             .ok_or("it does not run there")?;
-        let news = match event {
+        let update = match event {
             "busy" | "idle" => {
                 let job = Job {
                     is_running: event == "busy",
                     failure: None,
                 };
-                News::Says(unit, job.to_string())
+                ResourceUpdate::Says(unit, job.to_string())
             }
             _ => {
                 monitors.forget(&unit);
-                News::Failed(unit, "it has ended".into())
+                ResourceUpdate::Failed(unit, "it has ended".into())
             }
         };
-        self.send_monitor_updates(number, Some(news));
+        self.send_monitor_updates(number, Some(update));
         Ok(())
     }
 
@@ -123,9 +121,10 @@ impl World {
         let seen = self.hosts[&owner]
             .node
             .as_ref()?
-            .seen(self.local_time(owner));
+            .facts(self.local_time(owner));
         let halted = &database.views().roll.as_ref()?.halted;
-        let turns = roll_progress(database, &seen, self.wall_clock())
+        let turns = seen
+            .roll_progress(database, self.wall_clock())
             .into_iter()
             .map(|one| {
                 let detail = one

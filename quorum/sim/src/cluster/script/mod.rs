@@ -40,6 +40,7 @@
 //! * `alone N`: an operator lets N start without a network.
 //! * `mend`: repairs every link.
 //! * `unplug N NET WHY`: N becomes unreachable on NET.
+//! * `misses-disk N WWID WHY`: N reports that it cannot reach a quorum disk.
 //!
 //! Disks:
 //!
@@ -142,7 +143,6 @@ use super::checkers::Checkers;
 use super::initial_log::node_name;
 use super::log::RegionHandle;
 use super::transitions::NodeRole;
-use crate::clock::Clock;
 use crate::typed::{self, Words};
 use goldenscript::{Command, Context};
 use quorum_core::arbitration::Mode;
@@ -150,12 +150,12 @@ use quorum_core::change::Verb;
 use quorum_core::database::{Database, TransactionPayload};
 use quorum_core::level::Level;
 use quorum_core::membership::AbsenceGuards;
-use quorum_core::node::internal::ProfileGuards;
-use quorum_core::node::{Answer, Guards, Interface, Node};
-use quorum_core::placement::{Seen, quarantined_nodes};
+use quorum_core::node::{Answer, Findings, Guards, Interface, Node, ProfileGuards};
+use quorum_core::placement::Facts;
 use quorum_core::power;
-use quorum_core::times::internal::Profile;
+use quorum_core::times::Profile;
 use quorum_core::update::DatabaseReplica;
+use quorum_disk_sim::clock::Clock;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -199,7 +199,6 @@ impl Script {
     }
 
     /// Replaces the guards of power fencing.
-    #[doc(hidden)]
     #[must_use]
     pub const fn with_power_guards(mut self, guards: power::Guards) -> Self {
         self.power_guards = guards;
@@ -207,7 +206,6 @@ impl Script {
     }
 
     /// Replaces the guards of absence marks.
-    #[doc(hidden)]
     #[must_use]
     pub const fn with_absence_guards(mut self, guards: AbsenceGuards) -> Self {
         self.absence_guards = guards;
@@ -360,8 +358,8 @@ impl Script {
                 let disks: Vec<&str> = words.plain.iter().map(String::as_str).collect();
                 let request = world.disk_set_request(&disks, &spares);
                 let asked = self.ask(on, request)?;
-                let is_news = asked == "unchanged" || asked.starts_with("refused");
-                return Ok(if is_news { asked } else { String::new() });
+                let is_new = asked == "unchanged" || asked.starts_with("refused");
+                return Ok(if is_new { asked } else { String::new() });
             }
             "gathers" => {
                 let (node, end) = (place(0)?, world.now + TIMEOUT);
@@ -407,7 +405,7 @@ impl Script {
                 };
                 let lacks = lacks.clone();
                 self.world()?
-                    .with_node(node, |node, now| node.set_unfit_groups(now, lacks));
+                    .with_node(node, |node, now| node.set_obstacles(now, lacks, [].into()));
             }
             "sick" => drop(world.health_checks.sick.insert((place(1)?, group()?))),
             "exits" => world.fail_group(place(1)?, &group()?),
@@ -425,8 +423,17 @@ impl Script {
             }
             "mends" => {
                 world.health_checks.sick.remove(&(place(1)?, group()?));
-                let news = world.host(place(1)?).monitors.repair(&group()?);
-                world.send_monitor_updates(place(1)?, news);
+                let update = world.host(place(1)?).monitors.repair(&group()?);
+                world.send_monitor_updates(place(1)?, update);
+            }
+            "misses-disk" => {
+                let gap = quorum_core::placement::Gap::Disk(words.at(1)?.to_owned());
+                let gaps = [(gap, words.at(2)?.to_owned())].into();
+                let findings = Findings {
+                    gaps,
+                    ..Findings::default()
+                };
+                world.with_node(place(0)?, |node, now| node.set_findings(now, findings));
             }
             "unplug" => {
                 let interface = Interface {
@@ -434,7 +441,11 @@ impl Script {
                     ..Interface::default()
                 };
                 let networks = [(words.at(1)?.to_owned(), interface)].into();
-                world.with_node(place(0)?, |node, now| node.networks(now, networks));
+                let findings = Findings {
+                    networks,
+                    ..Findings::default()
+                };
+                world.with_node(place(0)?, |node, now| node.set_findings(now, findings));
             }
             "show" => {
                 let (database, seen) = planner_inputs(world)?;
@@ -442,7 +453,9 @@ impl Script {
             }
             "avoided" => {
                 let (database, seen) = planner_inputs(world)?;
-                return Ok(quarantined_nodes(database, &seen, world.wall_clock()).join(" "));
+                return Ok(seen
+                    .quarantined_nodes(database, world.wall_clock())
+                    .join(" "));
             }
             "healed" => Checkers::check_healed(world),
             "kept" => Checkers::check_changes_kept(world, &nodes?),
@@ -477,8 +490,8 @@ impl Script {
                 return;
             }
             world.run(step);
-            let news = world.truth.unread.replace(Vec::new()).unwrap_or_default();
-            for transaction in news {
+            let update = world.truth.unread.replace(Vec::new()).unwrap_or_default();
+            for transaction in update {
                 if let (TransactionPayload::Change(_), None) =
                     (&transaction.what, &transaction.request)
                 {
@@ -501,8 +514,8 @@ impl Script {
         let mut text = String::new();
         let mut orders = Vec::new();
         loop {
-            let news = world.truth.unread.replace(Vec::new()).unwrap_or_default();
-            for transaction in news {
+            let update = world.truth.unread.replace(Vec::new()).unwrap_or_default();
+            for transaction in update {
                 match (&transaction.what, &transaction.request) {
                     (TransactionPayload::Change(effects), Some(_)) => {
                         text.extend(effects.iter().map(typed::effect));
@@ -664,11 +677,14 @@ fn start(world: &mut World, node: u8, how: Option<&str>) -> Result<(), String> {
 }
 
 /// Returns the inputs of the owner's planner.
-fn planner_inputs(world: &World) -> Result<(&Database, Seen), String> {
+fn planner_inputs(world: &World) -> Result<(&Database, Facts), String> {
     let owner = world.owner().ok_or("there is no owner")?;
     let node = world.hosts[&owner].node.as_ref();
     let node = node.ok_or("there is no owner")?;
-    Ok((node.copy().database(), node.seen(world.local_time(owner))))
+    Ok((
+        node.replica().database(),
+        node.facts(world.local_time(owner)),
+    ))
 }
 
 fn describe_disks(world: &World) -> String {
@@ -720,8 +736,8 @@ impl World {
         let running = self.hosts[&number].monitors.running();
         let which = running.into_iter().position(|name| name == group);
         if let Some(which) = which {
-            let news = self.host(number).monitors.fail(which);
-            self.send_monitor_updates(number, news);
+            let update = self.host(number).monitors.fail(which);
+            self.send_monitor_updates(number, update);
         }
     }
 }

@@ -5,9 +5,8 @@ use crate::cluster::World;
 use crate::cluster::initial_log::node_name;
 use crate::typed::{self, Words};
 use quorum_core::ids::NodeNumber;
-use quorum_core::node::Guards;
-use quorum_core::node::internal::{ProfileChanges, ProfileGuards, ProfilePhase};
-use quorum_core::times::internal::Profile;
+use quorum_core::node::{Guards, ProfileChanges, ProfileGuards, ProfilePhase};
+use quorum_core::times::Profile;
 
 /// Creates a runner whose nodes use these guards for changes of the profile.
 #[must_use]

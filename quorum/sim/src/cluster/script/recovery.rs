@@ -1,9 +1,8 @@
 //! The script commands about recovery and tolerance that take more than a line.
 
 use crate::cluster::World;
-use quorum_core::internal::{Advice, defeated_tolerances, suggested_tolerance};
-use quorum_core::placement::internal::Facts;
-use quorum_core::resource::{News, Unit};
+use quorum_core::placement::{Advice, defeated_tolerances, suggested_tolerance};
+use quorum_core::resource::{ResourceUpdate, Unit};
 
 pub(super) fn report_progress(world: &mut World, host: u8, group: &str) -> Result<(), String> {
     let view = world.truth.database.views().groups.get(group);
@@ -13,8 +12,8 @@ pub(super) fn report_progress(world: &mut World, host: u8, group: &str) -> Resul
         assignment: present.ok_or("the group is not assigned")?.at,
         resource: "main".into(),
     };
-    let news = News::Says(unit, "replaying its log".into());
-    world.send_monitor_updates(host, vec![news]);
+    let update = ResourceUpdate::Says(unit, "replaying its log".into());
+    world.send_monitor_updates(host, vec![update]);
     Ok(())
 }
 
@@ -24,7 +23,7 @@ pub(super) fn describe_advice(world: &World) -> Result<String, String> {
     let advice = defeated_tolerances(views).into_iter();
     let advice = advice.chain(suggested_tolerance(views, clock.wall_ms));
     let advice = advice.map(|Advice { text, next }| format!("{text}\n  {next}\n"));
-    let retries = Facts::from(&seen).next_retries(database, clock).into_iter();
+    let retries = seen.next_retries(database, clock).into_iter();
     let retries = retries.map(|(group, retry)| format!("{group}: {retry}\n"));
     Ok(advice.chain(retries).collect())
 }

@@ -4,7 +4,6 @@
 use super::{Script, parse_node_number};
 use crate::cluster::World;
 use crate::cluster::checkers::watches;
-use crate::phases::run_recovery_phase;
 use crate::typed::{self, Words};
 use quorum_core::Instant;
 use quorum_core::change::{Change, Verb};
@@ -14,6 +13,7 @@ use quorum_core::ids::{Position, RequestId};
 use quorum_core::level::Level;
 use quorum_core::node::{Answer, Node, Request};
 use quorum_core::update::Watched;
+use quorum_disk_sim::phases::run_recovery_phase;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -223,7 +223,7 @@ impl Script {
             "traffic" => return measure_traffic(world, words.at(0).unwrap_or("30")).map(Some),
             "copies" => {
                 let copies = world.hosts.iter().filter_map(|(number, host)| {
-                    let at = host.node.as_ref()?.copy().position();
+                    let at = host.node.as_ref()?.replica().position();
                     Some(format!("{}: {at}\n", super::node_name(*number)))
                 });
                 return Ok(Some(copies.collect()));
@@ -246,7 +246,7 @@ impl ScriptState {
     /// Starts a watch on a node, or polls it for the changes of `key`.
     fn watch(&mut self, world: &mut World, on: u8, key: Option<&str>) -> Result<String, String> {
         let node = world.hosts[&on].node.as_ref();
-        let copy = node.ok_or("its service does not run")?.copy();
+        let copy = node.ok_or("its service does not run")?.replica();
         let Some(key) = key else {
             (self.watched, self.seen) = (copy.position(), copy.database().clone());
             return Ok(String::new());
@@ -290,7 +290,7 @@ fn read_latest(world: &mut World, on: u8) -> Result<String, String> {
         .as_ref()
         .ok_or("its service does not run")?;
     let (known, random) = (
-        node.copy().position(),
+        node.replica().position(),
         u128::from(world.moment).to_be_bytes(),
     );
     let entries = Vec::new();

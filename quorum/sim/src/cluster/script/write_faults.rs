@@ -5,7 +5,6 @@ use crate::cluster::World;
 use crate::cluster::initial_log::node_name;
 use crate::cluster::write_faults::{Affected, WriteFault};
 use crate::typed::Words;
-use quorum_core::disks::internal::write_failure;
 
 pub(super) fn inject(world: &mut World, words: &Words) -> Result<(), String> {
     let at = words.settings.iter().find(|setting| setting.name == "at");
@@ -30,7 +29,7 @@ pub(super) fn inject(world: &mut World, words: &Words) -> Result<(), String> {
 
 pub(super) fn describe(world: &World) -> String {
     let lines = world.hosts.iter().filter_map(|(number, host)| {
-        let failure = write_failure(host.node.as_ref()?)?;
+        let failure = host.node.as_ref()?.write_failure()?;
         Some(format!("{}: {:?}\n", node_name(*number), failure.stage))
     });
     lines.collect()

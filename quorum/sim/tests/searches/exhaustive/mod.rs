@@ -5,7 +5,7 @@ mod model;
 
 use model::{SAFETY_PROPERTY, SmallWorldModel};
 use quorum_core::arbitration::{Guard, Guards, Mode};
-use quorum_sim::exhaustive::Scope;
+use quorum_disk_sim::arbitration::exhaustive::Scope;
 use stateright::{Checker as _, Model as _};
 
 /// Number of states to generate in an ordinary test run.

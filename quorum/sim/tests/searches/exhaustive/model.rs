@@ -1,6 +1,6 @@
-//! Adapts the small worlds of [`quorum_sim::exhaustive`] to the model checker.
+//! Adapts the small worlds of [`quorum_disk_sim::arbitration::exhaustive`] to the model checker.
 
-use quorum_sim::exhaustive::{Action, Scope, World};
+use quorum_disk_sim::arbitration::exhaustive::{Action, Scope, World};
 use stateright::{Model, Property};
 
 pub(crate) struct SmallWorldModel(pub(crate) Scope);

@@ -25,8 +25,6 @@ use crate::iscsi::serial::Serial;
 use crate::wire::cdb::Cdb;
 use crate::wire::status::Status;
 
-crate::compat::aliases!(iscsi::initiator::session);
-
 /// Maximum number of abandoned tasks that the target has not completed. At this limit the target is
 /// considered dead.
 pub const ABANDONED_MAX: usize = 8;

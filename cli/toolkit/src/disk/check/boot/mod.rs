@@ -4,7 +4,6 @@ mod fstab;
 mod multipath;
 
 use scsi::disk::{Disk, Identity, Usage};
-use scsi::internal::is_held_by_lvm;
 use scsi::linux::{Roots, block_nodes};
 use std::path::{Path, PathBuf};
 
@@ -38,7 +37,7 @@ impl Host {
     ) -> Vec<String> {
         let mut dangers = self.describe_mounts(nodes);
         let mut contents = quorum_arbiter::block::content::recognise(head).into_iter();
-        if contents.any(crate::compat::is_physical_volume) {
+        if contents.any(|one| one == quorum_host::content::PHYSICAL_VOLUME) {
             dangers.push(
                 "the disk contains an LVM physical volume, which LVM may activate at boot; exclude \
                  it with lvmdevices, a filter, or auto_activation_volume_list"
@@ -108,8 +107,11 @@ fn read_lossy(file: &Path) -> Option<String> {
 }
 
 fn describe_lvm_usage(usage: &Usage) -> Option<String> {
-    is_held_by_lvm(usage)
-        .then(|| format!("the disk is active in LVM ({usage}) and would also be activated at boot"))
+    matches!(
+        usage.kind,
+        scsi::disk::UsageKind::HeldBy { is_lvm: true, .. }
+    )
+    .then(|| format!("the disk is active in LVM ({usage}) and would also be activated at boot"))
 }
 
 /// Returns all of the disk's block device nodes on this host: whole disks, maps and partitions. The

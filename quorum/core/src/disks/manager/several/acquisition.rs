@@ -147,7 +147,7 @@ impl MultiDisk {
             if is_due || disk.log == Log::Closed {
                 (disk.log, disk.ticket) = (Log::Reading, cx.new_ticket());
                 let refill = || InitialState {
-                    database: Box::new(cx.node.copy().database().clone()),
+                    database: Box::new(cx.node.replica().database().clone()),
                     always: false,
                 };
                 let claim = LogClaim {

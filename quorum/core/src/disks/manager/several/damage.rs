@@ -4,12 +4,12 @@
 //! confirmed that. Without an intact majority they do count, as on a single disk. A log that cannot
 //! be read has no vote, and its next claim refills it.
 
-use super::super::super::internal::LogFault;
 use super::super::context::Context;
 use super::MultiDisk;
 use super::disk::Disk;
 use super::log_choice::is_quorum;
 use crate::Instant;
+use crate::disks::LogFault;
 
 impl MultiDisk {
     pub(super) fn has_damage(&self) -> bool {

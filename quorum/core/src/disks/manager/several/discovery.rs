@@ -55,7 +55,7 @@ impl MultiDisk {
     }
 
     fn sync_from_replica(&mut self, cx: &Context<'_>) {
-        let (views, position) = (cx.node.views(), cx.node.copy().position());
+        let (views, position) = (cx.node.views(), cx.node.replica().position());
         let Some(set) = &views.cluster.disks else {
             return;
         };
@@ -152,7 +152,7 @@ impl MultiDisk {
                 self.record_log(cx, index, log);
             }
         }
-        let is_blank = cx.node.copy().position() == Position::START;
+        let is_blank = cx.node.replica().position() == Position::START;
         if let Some(log) = self.latest_log(cx, |disk| self.is_committed(cx, disk)) {
             cx.node.log_seen(cx.now, log);
         } else if is_blank
@@ -184,7 +184,7 @@ impl MultiDisk {
             }
         }
         let is_empty = position == Position::START;
-        self.disks[index].empty_at = is_empty.then(|| cx.node.copy().position());
+        self.disks[index].empty_at = is_empty.then(|| cx.node.replica().position());
         self.disks[index].seen = Some(log);
         self.is_stale = true;
     }
@@ -211,7 +211,7 @@ impl MultiDisk {
         let disks = self.disks.iter().filter(|disk| selects(disk));
         let votes = disks.filter_map(|disk| Some((self.vote(cx, disk)?.position, disk)));
         let (_, disk) = votes
-            .filter(|(position, _)| *position > cx.node.copy().position())
+            .filter(|(position, _)| *position > cx.node.replica().position())
             .max_by_key(|(position, disk)| (*position, disk.slot))?;
         Some((*disk.seen.as_ref()?.database).clone())
     }

@@ -123,7 +123,7 @@ impl MultiDisk {
             };
             // Disks that are behind this node's replica may have been restored from a backup, and
             // may name a long obsolete set.
-            let applied = cx.node.copy().position();
+            let applied = cx.node.replica().position();
             let replica_set = cx.node.views().cluster.disks.as_ref();
             let ahead = replica_set.filter(|_| applied > candidate.position);
             let mut sets = candidate.set.into_iter().chain(ahead).peekable();

@@ -137,8 +137,8 @@ impl MultiDisk {
     /// intent for the single disk.
     pub(super) fn switch_to_single(&mut self, cx: &mut Context<'_>) -> Option<Intent> {
         let cluster = &cx.node.views().cluster;
-        let copy = (cluster.disk_since, cx.node.copy().position());
-        if cluster.disks.is_some() || copy <= self.known.rank() {
+        let replica = (cluster.disk_since, cx.node.replica().position());
+        if cluster.disks.is_some() || replica <= self.known.rank() {
             return None;
         }
         let intent = self.intent;

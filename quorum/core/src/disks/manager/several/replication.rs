@@ -57,7 +57,7 @@ impl Writer {
     pub(super) fn replica_is_committed(&self, cx: &Context<'_>) -> bool {
         self.base.is_none()
             && cx.node.has_started_epoch()
-            && cx.node.copy().position() == self.committed
+            && cx.node.replica().position() == self.committed
     }
 }
 
@@ -83,7 +83,7 @@ impl MultiDisk {
             committed: log.database.position(),
         });
         (self.node_waits, self.is_stale) = (false, true);
-        let is_final = !cx.is_enabled(Guard::CopyWaitsForTheEpoch);
+        let is_final = !cx.is_enabled(Guard::ReplicaWaitsForTheEpoch);
         let above = Some(self.highest);
         cx.node.adopt_log(cx.now, *log.database, 0, above, is_final);
     }
@@ -231,7 +231,7 @@ impl MultiDisk {
             && writing.replica_is_committed(cx)
         {
             progress.checkpointing = true;
-            let replica = Box::new(cx.node.copy().database().clone());
+            let replica = Box::new(cx.node.replica().database().clone());
             cx.queue_log_job(disk.slot, LogJob::CheckpointReplica(replica));
         }
     }
@@ -321,9 +321,15 @@ impl MultiDisk {
             return;
         };
         let base = writing.base.as_deref();
-        let base = base.unwrap_or(cx.node.copy().database());
+        let base = base.unwrap_or(cx.node.replica().database());
         let missing = disk.seen.take().and_then(|log| {
-            let after = |position| cx.node.copy().records_after(position).into_iter().flatten();
+            let after = |position| {
+                cx.node
+                    .replica()
+                    .records_after(position)
+                    .into_iter()
+                    .flatten()
+            };
             let later = writing.adopted.last().map(Record::position);
             let known = after(log.database.position())
                 .chain(&writing.adopted)

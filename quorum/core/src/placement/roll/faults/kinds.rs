@@ -7,7 +7,6 @@ use std::fmt;
 
 /// A reason why a node cannot enter its next stage.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Fault {
     /// The named node is not a working member.
     Offline(String),
@@ -115,7 +114,7 @@ impl Fault {
 
     /// Describes the first faults of a list, and counts the others.
     #[must_use]
-    pub fn describe_all(faults: &[Self], shown_max: usize) -> String {
+    pub(crate) fn describe_all(faults: &[Self], shown_max: usize) -> String {
         let mut texts = Vec::from_iter(faults.iter().take(shown_max).map(Self::to_string));
         if faults.len() > shown_max {
             texts.push(format!("and {} more", faults.len() - shown_max));

@@ -5,11 +5,10 @@
 
 use super::{Fence, FenceGap, OpenDisk, describe_answer};
 use crate::kinds::{Outcome, Trouble};
-use scsi::disk::Path;
-use scsi::disk::internal::{PathState, foreign_paths, kernel_states};
-use scsi::internal::admission::Defect;
-use scsi::internal::own::certainly_covers;
-use scsi::internal::{read_state, unopened_paths};
+use scsi::disk::{Path, PathState, foreign_paths, kernel_states};
+use scsi::procedures::admission::Defect;
+use scsi::procedures::own::certainly_covers;
+use scsi::procedures::read_state;
 use scsi::reservation::{Answer, Refusal, Support};
 use scsi::wire::sense::{Sense, key};
 use std::collections::{BTreeMap, BTreeSet};
@@ -99,7 +98,7 @@ impl Fence {
             let _tried = self.converge_reservation(opened, aptpl, &mut |_| {});
             has_sent = true;
         }
-        found.is_complete = unopened_paths(&opened.disk).next().is_none();
+        found.is_complete = opened.disk.unopened_paths.is_empty();
         for path in &mut opened.disk.paths {
             if matches!(upkeep, Upkeep::Paths(wanted) if !wanted.contains(&path.name))
                 || can.host_registration

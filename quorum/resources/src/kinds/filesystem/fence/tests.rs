@@ -16,7 +16,7 @@ use goldenscript::{Command, Context};
 use quorum_core::ids::{Epoch, Position};
 use scsi::disk::Options;
 use scsi::emulated;
-use scsi::internal::write_probe::{SessionMatch, is_shut_out, match_session};
+use scsi::procedures::write_probe::{SessionMatch, is_shut_out, match_session};
 use scsi::reservation::{
     Answer, Key, NexusId, PersistentState, RegisterOptions, Registration, Reply, ReservationType,
     Verb,

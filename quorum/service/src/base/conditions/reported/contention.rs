@@ -3,8 +3,8 @@
 use super::Describe;
 use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
-use quorum_arbiter::internal::advice::unmount_caution;
-use quorum_core::internal::Kind;
+use quorum_arbiter::text::advice::unmount_caution;
+use quorum_core::conditions::Kind;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

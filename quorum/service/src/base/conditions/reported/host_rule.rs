@@ -1,7 +1,7 @@
 //! The wording of host settings that would activate a group's volume outside the cluster.
 
 use super::Describe;
-use quorum_resources::kinds::internal::BrokenRule;
+use quorum_resources::kinds::BrokenRule;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 
 use super::{Describe, NodeFault};
 use crate::base::conditions::{Condition, Details};
-use quorum_core::disks::internal::LogFault;
+use quorum_core::disks::LogFault;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

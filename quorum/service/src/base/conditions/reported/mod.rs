@@ -20,8 +20,8 @@ pub(crate) mod teardown;
 
 use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
-use quorum_core::internal::{Kind, Probe};
-use quorum_resources::kinds::internal::TypeFault;
+use quorum_core::conditions::{Kind, Probe};
+use quorum_resources::kinds::TypeFault;
 use quorum_resources::unfenced::ExposedWrites;
 use serde::{Deserialize, Deserializer, Serialize};
 

@@ -3,7 +3,7 @@
 use super::Describe;
 use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
-use quorum_core::internal::Probe;
+use quorum_core::conditions::Probe;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

@@ -3,8 +3,8 @@
 use super::Describe;
 use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
-use quorum_arbiter::internal::exclusion::WITNESS_ADVICE;
-use quorum_core::disks::internal::WriteFailure;
+use quorum_arbiter::disk::exclusion::WITNESS_ADVICE;
+use quorum_core::disks::WriteFailure;
 use serde::{Deserialize, Serialize};
 use std::mem::discriminant;
 

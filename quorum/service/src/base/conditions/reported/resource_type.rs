@@ -1,7 +1,7 @@
 //! The faults that resource types find and describe themselves.
 
 use super::Describe;
-use quorum_resources::kinds::internal::TypeFault;
+use quorum_resources::kinds::TypeFault;
 
 impl Describe for TypeFault {
     fn topic(&self) -> &str {
@@ -20,7 +20,7 @@ impl Describe for TypeFault {
 #[cfg(test)]
 mod tests {
     use super::super::NodeFault;
-    use quorum_core::internal::Kind;
+    use quorum_core::conditions::Kind;
 
     #[test]
     fn a_full_disk_is_a_value_on_the_wire() {

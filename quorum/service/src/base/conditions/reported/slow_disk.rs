@@ -3,9 +3,8 @@
 use super::Describe;
 use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
-use quorum_arbiter::internal::disk_fit::{better_profile, round_trip_limit};
-use quorum_core::times::Times;
-use quorum_core::times::internal::Profile;
+use quorum_arbiter::disk::disk_fit::{better_profile, round_trip_limit};
+use quorum_core::times::{Profile, Times};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

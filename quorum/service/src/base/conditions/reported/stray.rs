@@ -1,7 +1,7 @@
 //! The wording of strays, and of resources that can leave some.
 
 use super::Describe;
-use quorum_core::resource::internal::Stray;
+use quorum_core::strays::Stray;
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of characters that are kept of an agent's error.

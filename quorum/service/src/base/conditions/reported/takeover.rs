@@ -4,8 +4,8 @@ use super::Describe;
 use super::slow_disk::advice;
 use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
-use quorum_core::arbitration::internal::rehearsal::{Cause, Failure, Step};
-use quorum_core::disks::internal::Doubt;
+use quorum_core::arbitration::rehearsal::{Cause, Failure, Step};
+use quorum_core::disks::Doubt;
 use quorum_core::times::Times;
 use serde::{Deserialize, Serialize};
 

@@ -11,16 +11,16 @@ use super::worker_input::{WorkerInput, WorkerMessage};
 use crate::base::evidence::Probes;
 use link::{End, ServiceLink};
 use quorum_arbiter::host::node_files::Places;
+use quorum_core::conditions::Probe;
 use quorum_core::copies::{
     Action, Data, Inspection, Question, ReplicaController, ReplicationContext, Role,
 };
 use quorum_core::ids::Position;
-use quorum_core::internal::Probe;
-use quorum_core::internal::outputs::CopyAction;
 use quorum_resources::kinds::standby::gate::{self, Permission};
 use quorum_resources::kinds::standby::{Progress, files};
 use quorum_resources::kinds::{Outcome, Trouble};
-use scsi::internal::lock_file::{self, Sharing};
+use scsi::host::lock_file;
+use scsi::host::lock_file::Sharing;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
@@ -418,8 +418,8 @@ impl Replica {
     fn perform(&mut self, input: &WorkerInput, action: Action) -> Result<bool, Trouble> {
         let (site, began, link) = (&input.site, input.assignment(), &mut self.link);
         let mut progress = |doing: &str, filled| link.report_progress(began, doing, filled);
-        let (index, done) = match action.into() {
-            CopyAction::Record(proposal) => {
+        let (index, done) = match action {
+            Action::Record(proposal) => {
                 self.proposal_count += 1;
                 self.pending = Some((
                     self.proposal_count,
@@ -430,27 +430,23 @@ impl Replica {
                 // The reply wakes this thread.
                 return Ok(false);
             }
-            CopyAction::Follow(index) => return self.follow_primary(input, index, true),
-            CopyAction::Continue(index) => return self.follow_primary(input, index, false),
-            CopyAction::Part(index) => return self.parts[index].detach(site).map(|()| true),
-            CopyAction::Create(index) => {
-                (index, self.parts[index].standby.create(site, &mut progress))
-            }
-            CopyAction::WaitFor(index, nodes) => {
+            Action::Follow(index) => return self.follow_primary(input, index, true),
+            Action::Continue(index) => return self.follow_primary(input, index, false),
+            Action::Part(index) => return self.parts[index].detach(site).map(|()| true),
+            Action::Create(index) => (index, self.parts[index].standby.create(site, &mut progress)),
+            Action::WaitFor(index, nodes) => {
                 let part = &mut self.parts[index];
                 match part.standby.wait_for(site, &nodes) {
                     Err(why) if part.is_closed() => (index, Err(why)),
                     done => return done.map(|()| true),
                 }
             }
-            CopyAction::WaitForAny(index, nodes, acks) => {
+            Action::WaitForAny(index, nodes, acks) => {
                 let standby = &mut self.parts[index].standby;
                 return standby.wait_for_any(site, &nodes, acks).map(|()| true);
             }
-            CopyAction::Promote(index, awaited) => {
-                (index, self.parts[index].promote(input, &awaited))
-            }
-            CopyAction::Open(index) => {
+            Action::Promote(index, awaited) => (index, self.parts[index].promote(input, &awaited)),
+            Action::Open(index) => {
                 let part = &mut self.parts[index];
                 let opened = part.standby.open(site);
                 (
@@ -458,10 +454,10 @@ impl Replica {
                     opened.and_then(|()| part.signal_gate(Permission::Open)),
                 )
             }
-            CopyAction::Finish(index) => {
+            Action::Finish(index) => {
                 return self.parts[index].allow_clean_stop(input).map(|()| true);
             }
-            CopyAction::Refuse(index, why) => (index, Err(Trouble(why))),
+            Action::Refuse(index, why) => (index, Err(Trouble(why))),
         };
         done.or_else(|Trouble(why)| self.parts[index].refuse_start(&why))?;
         Ok(true)

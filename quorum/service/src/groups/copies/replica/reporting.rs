@@ -4,8 +4,7 @@ use super::{Replica, one_line};
 use crate::groups::copies::report::Keys;
 use crate::groups::copies::resource_copy::ResourceCopy;
 use crate::groups::copies::worker_input::WorkerInput;
-use quorum_core::copies::internal::{Content, MoveLosses, circumstances};
-use quorum_core::copies::{Data, Inspection, MissingMarkReason, Phase, Role};
+use quorum_core::copies::{Content, Data, Inspection, MissingMarkReason, MoveLosses, Phase, Role};
 use quorum_resources::kinds::standby::{CopyObservation, gate};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -178,7 +177,7 @@ fn unfollowed_primary<'a>(input: &'a WorkerInput, copy: &Inspection) -> Option<&
 }
 
 fn why_held(input: &WorkerInput, copy: &Inspection) -> Option<String> {
-    unfollowed_primary(input, copy).filter(|_| circumstances(copy).is_held)?;
+    unfollowed_primary(input, copy).filter(|_| copy.circumstances.is_held)?;
     let group = &input.duty.group;
     Some(format!(
         "it is not started during a hold; run: qctl group unhold {group}"

@@ -1,7 +1,6 @@
 // The dialog of every change: its plan and its command first, then its progress, then its result.
 
 import { get, post } from './api.js';
-import { lacksDryRuns } from './compat.js';
 import { button, byId, commandLine, fill, h } from './dom.js';
 import { isStale, picture, refresh } from './feed.js';
 import { forecast } from './forecast.js';
@@ -113,12 +112,10 @@ async function plan(change) {
     change.plan = { tone: 'unknown', lines: [forecast(answer, effect, change.name), ...(answer.remarks ?? [])] };
     if (change.isEdit) change.plan.differences = answer.changes;
   } catch (error) {
-    const isOlder = lacksDryRuns(error);
-    const isRefused = !isOlder && (REFUSED.includes(error.code) || [403, 413].includes(error.status));
-    const why = isOlder ? 'this machine runs an earlier version' : error.message;
+    const isRefused = REFUSED.includes(error.code) || [403, 413].includes(error.status);
     change.plan = isRefused
       ? { ...refusal('Refused', error), isRefused }
-      : { tone: 'warn', lines: [`There is no plan: ${why}.`], isRefused: change.isEdit };
+      : { tone: 'warn', lines: [`There is no plan: ${error.message}.`], isRefused: change.isEdit };
   }
   Object.assign(change, { isPlanning: false, plannedFor: status, target });
   showAction();

@@ -1,6 +1,6 @@
 // The latest events of the node that answers.
 
-import { withOwnName } from './compat.js';
+import { withOwnName } from './sentences.js';
 import { byId, fill, h } from './dom.js';
 import { picture } from './feed.js';
 import { withShortNames } from './witnesses.js';

@@ -1,6 +1,6 @@
 // What the next failure would do, by the planner that would handle it.
 
-import { quorumLossOf } from './compat.js';
+import { quorumLossOf } from './sentences.js';
 import { button, byId, fill, h } from './dom.js';
 import { picture } from './feed.js';
 import { configuredName, parentOf } from './standing.js';

@@ -4,7 +4,6 @@
 // has changed. Nothing stays open on the node, so a page that is closed costs it nothing.
 
 import { get, getLines } from './api.js';
-import { currentStatus } from './compat.js';
 import { EVENTS_MAX, History } from './history.js';
 import { now, setNodeTime } from './words.js';
 
@@ -80,7 +79,7 @@ const isReplicated = (group) =>
 const readStatus = job(1, async () => {
   const [asked, before] = [Date.now(), stamp];
   if (before === statusStamp && asked - statusAt < STATUS_AGE_MAX_MS) return;
-  const status = currentStatus(await get('/status'));
+  const status = await get('/status');
   picture.copies = status.groups.some(isReplicated) ? await get('/copies').catch(() => []) : [];
   const isHosted = [status.disk.name, ...(status.disks?.list ?? []).map((one) => one.disk)].some((name) =>
     /^(node|witness):/.test(name),

@@ -1,6 +1,6 @@
 // The dry run of a change, as one sentence: "web pauses for about 40 ms; db is not affected."
 
-import { stopText } from './compat.js';
+import { stopText } from './sentences.js';
 import { picture } from './feed.js';
 import { configuredName, configuredNames } from './standing.js';
 import { capital, fullStop, names, span, verb } from './words.js';

@@ -2,7 +2,7 @@
 // A parent has one row, which contains those of its instances.
 
 import { actionButton } from './actions.js';
-import { withoutIs } from './compat.js';
+import { withoutIs } from './sentences.js';
 import { outline } from './definition.js';
 import { button, byId, fill, h } from './dom.js';
 import { picture } from './feed.js';

@@ -1,6 +1,6 @@
 // What the events of one node say about each group: its last move, the cause of that, and since when it is as it is.
 
-import { currentDetails, placementOf, smooth } from './compat.js';
+import { currentDetails, placementOf, smooth } from './sentences.js';
 import { HOUR_MS, now } from './words.js';
 
 /** Events that are kept for lists and for "why". */

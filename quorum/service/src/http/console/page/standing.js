@@ -1,6 +1,6 @@
 // How groups and machines stand, as several parts of the page need it.
 
-import { smooth } from './compat.js';
+import { smooth } from './sentences.js';
 import { picture } from './feed.js';
 import { whyOf } from './history.js';
 import { lostWitnesses } from './witnesses.js';

@@ -1,10 +1,8 @@
 //! The preflight of health checks that a change sets.
 
 use super::{Kinds, Parameters, Prospect, dependencies_in, is_provided_by_group, kinds_in};
-use quorum_api::admin::Problem;
 use quorum_core::change::{Setting, Verb};
 use quorum_core::health_check::{Target, is_check_setting};
-use quorum_core::level::Level;
 use quorum_core::views::{Group, Resource, Views, is_resource_setting};
 use quorum_resources::kinds::COMMAND;
 
@@ -59,20 +57,6 @@ fn check_settings<'a>(
         group,
         kinds,
     })
-}
-
-/// Refuses check settings and secrets below level 3. This cannot be left to the owner, because an
-/// older one would store them as parameters and restart the resource.
-pub(super) fn require_level(verb: &Verb, views: &Views) -> Result<(), Problem> {
-    let secrets = check_settings(verb, views, |name| name == quorum_core::secret::SETTING);
-    if secrets.is_some_and(|found| !found.settings.is_empty()) {
-        crate::secrets::require_level(views)?;
-    }
-    if check_settings(verb, views, is_check_setting).is_none_or(|found| found.settings.is_empty()) {
-        return Ok(());
-    }
-    let allowed = views.cluster.require_level(Level::THREE, "a health check");
-    allowed.map_err(|refusal| Problem::new(refusal.code, refusal.text, ""))
 }
 
 /// Returns the check programs that a change sets.

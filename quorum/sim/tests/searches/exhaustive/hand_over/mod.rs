@@ -2,18 +2,17 @@
 
 mod world;
 
-use Version::{Current, Released};
 use quorum_core::arbitration::{Guard, Guards, Stage};
 use scsi::logical_unit::Behaviour;
 use stateright::{Checker as _, Model, Property};
-use world::{Action, Scope, Version, World};
+use world::{Action, Scope, World};
 
 const TARGETS: [Behaviour; 3] = [Behaviour::Standard, Behaviour::Lio, Behaviour::Tgt];
 
 const SMALLEST: Scope = Scope {
     behaviour: Behaviour::Standard,
     paths: 1,
-    successors: &[Current],
+    successors: 1,
     looks: 1,
     faults: 0,
     is_owner_atomic: false,
@@ -86,9 +85,9 @@ fn is_safe_with_a_fault() {
 
 #[test]
 #[ignore = "long"]
-fn is_safe_between_rivals_of_two_versions() {
+fn is_safe_between_two_rivals() {
     assert_safe_on_all_targets(Scope {
-        successors: &[Current, Released],
+        successors: 2,
         is_owner_atomic: true,
         ..SMALLEST
     });
@@ -98,7 +97,7 @@ fn is_safe_between_rivals_of_two_versions() {
 #[ignore = "long"]
 fn is_safe_between_current_rivals() {
     assert_safe_on_all_targets(Scope {
-        successors: &[Current, Current],
+        successors: 2,
         is_owner_atomic: true,
         ..SMALLEST
     });

@@ -5,10 +5,9 @@
 //! freely. A fault loses a response, delays a command without bound, or lets a stranger register.
 
 use quorum_core::Machine as _;
-use quorum_core::arbitration::internal::{InternalGuards, PathTraits, Setup};
 use quorum_core::arbitration::{
     Arbitration, CommandId, Config, Event, Guards, Input, Mode, NodeNumber, Output, ParkedMark,
-    Stage,
+    PathTraits, Setup, Stage,
 };
 use quorum_core::times::Profile;
 use scsi::device::trace::Trace;
@@ -26,18 +25,11 @@ use std::time::Duration;
 
 const STRANGER: usize = 9;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Version {
-    Current,
-    /// Version 0.1.3. As an owner it is the same as the current one.
-    Released,
-}
-
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scope {
     pub(super) behaviour: Behaviour,
     pub(super) paths: u16,
-    pub(super) successors: &'static [Version],
+    pub(super) successors: usize,
     /// Maximum number of hints and polls for each successor.
     pub(super) looks: u8,
     pub(super) faults: u8,
@@ -115,18 +107,18 @@ impl World {
             faults: scope.faults,
             violated: None,
         };
-        world.start(scope, Version::Current, 1);
+        world.start(scope, 1);
         while world.stage(0) != Stage::Owner {
             world.fire_timer(0);
             world.finish_requests(0);
         }
-        for version in scope.successors {
-            world.start(scope, *version, scope.looks);
+        for _ in 0..scope.successors {
+            world.start(scope, scope.looks);
         }
         world
     }
 
-    fn start(&mut self, scope: &Scope, version: Version, looks: u8) {
+    fn start(&mut self, scope: &Scope, looks: u8) {
         let index = self.nodes.len();
         let number = NodeNumber(u8::try_from(index + 1).expect("few nodes"));
         let times = Profile::Default.times(Mode::Persistent);
@@ -151,9 +143,7 @@ impl World {
             keeps_disk_closed: true,
             announces_withdrawal: false,
             former_keys: Vec::new(),
-            shortens_hand_over: version != Version::Released,
             rehearses_changes: false,
-            guards: InternalGuards::ALL_ON,
         }
         .build();
         self.nodes.push(Node {

@@ -1,0 +1,9 @@
+//! Examines a disk: whose it is, how fast it is, and whether it excludes other hosts.
+
+pub mod admission;
+pub mod block_commands;
+pub mod cache_flush;
+pub mod change_time;
+pub mod classify;
+pub mod disk_fit;
+pub mod exclusion;

@@ -1,0 +1,13 @@
+//! Procedures over all paths of a disk: registering, fencing and the admission test.
+
+pub mod admission;
+pub mod busy;
+pub mod fence;
+pub mod harmless;
+pub mod own;
+pub mod registration;
+mod sending;
+pub mod transient;
+pub mod write_probe;
+
+pub use sending::{is_path_failure, is_rejected_request, read_capabilities, read_state, send};
