@@ -2,6 +2,7 @@
 //! log, and its history. This layer can change in any release.
 
 pub use crate::log::begin::{claim_above, relabel};
+pub use crate::log::erase::{begin_segment, erase_step, retains_records_upto};
 pub use crate::log::followers::{confirm, term_of};
 pub use crate::log::repair::repair;
 pub use crate::log::test_write::test_write;

@@ -1,6 +1,7 @@
 //! The lifecycle of a log: create, claim, write, checkpoint, hand over and recover.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
+use qlog::maintenance::{begin_segment, erase_step, retains_records_upto};
 use qlog::storage::MemoryStorage;
 use qlog::{
     Claim, Cluster, Entry, Fencing, Format, Log, Lsn, Owner, Replay, Storage, WriteError, create,
@@ -85,6 +86,53 @@ fn acknowledged_records_survive_a_power_cut() {
         assert_eq!(lsn, Lsn(u64::from(number)));
         written.push((lsn.0, record));
         assert_eq!(replay_all(&storage.power_cut()).records, written);
+    }
+}
+
+#[test]
+fn erasing_leaves_no_freed_byte_and_every_needed_one() {
+    let has_old = |image: &[u8]| image.windows(4).any(|word| word == b"OLD!");
+    // Each count ends in another place of the ring, and the last ones have gone around it.
+    for count in (1..900).step_by(67) {
+        let storage = new_region();
+        let (_, mut log) = claim(&storage);
+        let mut last_old = Lsn(0);
+        for number in 0..count {
+            last_old = log
+                .append_durable(&b"OLD!".repeat(1 + number * 37 % 700))
+                .unwrap();
+            if log.position().wants_checkpoint {
+                log.checkpoint(last_old, &b"OLD!".repeat(9000)).unwrap();
+            }
+            if number % 300 == 299 {
+                log = claim(&storage).1;
+            }
+        }
+        let mut upto = last_old;
+        while retains_records_upto(&log, last_old) {
+            begin_segment(&log);
+            upto = log.append_durable(b"new").unwrap();
+            log.checkpoint(upto, b"new state").unwrap();
+            log.checkpoint(upto, b"new state").unwrap();
+        }
+        assert!(has_old(&storage.image()));
+        let mut expected = ReplayedData {
+            checkpoint: Some((upto.0, b"new state".to_vec())),
+            records: Vec::new(),
+        };
+        let mut next = Some(0);
+        while let Some(from) = next {
+            next = erase_step(&log, from).unwrap();
+            assert_eq!(
+                replay_all(&storage.power_cut()),
+                expected,
+                "{count} at {from}"
+            );
+            let lsn = log.append_durable(&[7; 300]).unwrap();
+            expected.records.push((lsn.0, vec![7; 300]));
+        }
+        assert!(!has_old(&storage.power_cut().image()), "{count}");
+        assert_eq!(claim(&storage).0, expected);
     }
 }
 

@@ -393,15 +393,15 @@ pub(super) fn ensure_ready(host: &Host, status: &Status) -> Result<(), Failure> 
         name: views::DiskSet::NO_SINGLE_DISK.to_owned(),
         ..SeeDisk::default()
     };
-    let old: Vec<String> = host.ask(&test, PEER_QUERY_TIMEOUT)?.into_keys().collect();
-    if old.is_empty() {
+    let silent: Vec<String> = host.ask(&test, PEER_QUERY_TIMEOUT)?.into_keys().collect();
+    if silent.is_empty() {
         return Ok(());
     }
     let message = format!(
-        "qctl on {} is unreachable, or too old to support multiple quorum disks. Nothing was changed",
-        old.join(" and ")
+        "{} did not answer. Nothing was changed",
+        silent.join(" and ")
     );
-    let next = "upgrade qctl there (groups keep running), then try again";
+    let next = "check qctl status, then try again";
     Err(Failure::new(Exit::Unsafe, message, next))
 }
 

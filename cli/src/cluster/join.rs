@@ -294,18 +294,6 @@ impl Join {
                 Some(_) | None => refused,
             }
         })?;
-        if let Some(seat) = kept
-            .as_ref()
-            .filter(|seat| seat.cluster != admission.cluster)
-        {
-            // Earlier versions admit a machine even if it belongs to another cluster.
-            let next = format!("on a node of {}: qctl node evict {name}", admission.name);
-            return Err(already_member_error(
-                &seat.name,
-                ", but cannot reach any of its nodes",
-                &next,
-            ));
-        }
         let known = kept.as_ref().map(|seat| seat.disk.clone());
         let known = known.filter(|disk| DiskName::parse(disk).is_none());
         let known =

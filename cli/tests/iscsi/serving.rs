@@ -4,6 +4,7 @@ use super::world::{Disk, Hosts, Kind, RunningProcess, tgtadm};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
 
 /// Runs `disk show` and returns its exit code and error message.
 fn show(disk: &Disk, url: &str, extra: &[&str]) -> (Option<i32>, String) {
@@ -227,6 +228,48 @@ fn registrations_with_aptpl_survive_the_target_and_the_others_do_not() {
         assert_eq!(server.wait_for_exit().0, Some(0));
         let (_server, url) = serve("0");
         assert_eq!(keys(&url).contains("abc"), survives, "{aptpl}");
+    }
+}
+
+#[test]
+fn a_network_address_needs_chap_or_consent() {
+    let hosts = Hosts::new();
+    let file = format!("--file={}", hosts.file("disk").display());
+    let args = [
+        "target",
+        "serve",
+        "--size=8MiB",
+        &file,
+        "--listen=0.0.0.0:0",
+    ];
+    let (_, document, _) = hosts.run(0, &args);
+    assert!(
+        document["error"]
+            .to_string()
+            .contains("--accept-no-authentication"),
+        "{document}"
+    );
+    assert!(!hosts.file("disk").exists());
+}
+
+#[test]
+fn another_user_is_admitted_only_with_consent() {
+    if !nix::unistd::geteuid().is_root() {
+        return test_support::skip("it needs root");
+    }
+    for (options, is_admitted) in [(&[][..], false), (&["--accept-no-authentication"], true)] {
+        let disk = Disk::serve_with_qctl(options);
+        let inquire = |uid| {
+            let mut command = std::process::Command::new("iscsi-inq");
+            command
+                .arg(&disk.url)
+                .uid(uid)
+                .output()
+                .unwrap()
+                .status
+                .success()
+        };
+        assert_eq!((inquire(0), inquire(65534)), (true, is_admitted));
     }
 }
 

@@ -394,14 +394,14 @@ const KEY_DESCRIPTIONS: &[(&str, &str, &str)] = &[
 )]
 fn values_of(field: &Field) -> String {
     match field.form {
-        Form::Text(bytes) => format!("text, at most {bytes} bytes"),
+        Form::Text(bytes, _) => format!("text, at most {bytes} bytes"),
         Form::Word(words) => format!("`{}`", words.join("`, `")),
         Form::Name => "a name".into(),
         Form::Names => "list of names".into(),
         Form::Nodes => "list of names or labels".into(),
         Form::Labels => "list such as `rack:r1`".into(),
         Form::References => "list of IP addresses".into(),
-        Form::Texts => "list of texts".into(),
+        Form::Texts(_) => "list of texts".into(),
         Form::Storage => "list of paths, addresses or networks".into(),
         Form::Events => "list of events or their kinds".into(),
         Form::Flag => "`true`, `false`".into(),

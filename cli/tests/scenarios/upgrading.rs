@@ -3,7 +3,6 @@
 
 use crate::fixtures::upgrading::{old_cluster, versions};
 use crate::world::{World, until};
-use quorum_core::level::Level;
 use serde_json::{Value, json};
 
 #[test]

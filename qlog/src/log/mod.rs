@@ -19,6 +19,7 @@ mod batching;
 pub(crate) mod begin;
 mod commit;
 mod create;
+pub(crate) mod erase;
 pub(crate) mod followers;
 mod place;
 pub(crate) mod repair;

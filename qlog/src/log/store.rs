@@ -354,7 +354,7 @@ impl<S: Storage> Log<S> {
         })
     }
 
-    fn flush(&self, what: &str) -> Result<(), WriteError> {
+    pub(super) fn flush(&self, what: &str) -> Result<(), WriteError> {
         let flushed = self.storage.flush();
         flushed.map_err(|error| self.fail(format!("failed to flush {what}: {error}"), false))
     }

@@ -22,7 +22,7 @@ pub struct TypeFacts {
     pub(crate) fencing: Fencing,
     pub(crate) replication: Replication,
     /// The parameter that holds the client-facing IP address.
-    pub(crate) address_parameter: Option<&'static str>,
+    pub address_parameter: Option<&'static str>,
     pub(crate) claims: &'static [Claim],
     pub(crate) needs: &'static TypeNeeds,
 }

@@ -10,6 +10,7 @@ pub mod identity;
 pub mod invite;
 pub mod invited_key;
 pub mod listen;
+pub mod log_keys;
 pub mod random;
 pub mod runtime;
 pub mod seat;

@@ -9,6 +9,7 @@
 use qlog::storage::MemoryStorage;
 use qlog::{Aligned, Claim, Cluster, Fencing, Format, Log, Lsn, Owner, Storage};
 use quorum_core::database::{Database, Transaction, TransactionPayload};
+use quorum_core::disks::encryption::NoKeys;
 use quorum_core::disks::manager::{InitialState, LogClaim, Replayed};
 use quorum_core::disks::{damage_in, restore};
 use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
@@ -120,7 +121,12 @@ fn is_damaged(disk: &Disk) -> bool {
 
 /// Returns the digest of the state from which a successor with this replica would continue.
 fn continued(disk: &Disk, replica: &[u64]) -> Option<u64> {
-    let restored = restore(Arc::clone(disk), &LogClaim::default(), &history(replica).1);
+    let restored = restore(
+        Arc::clone(disk),
+        &LogClaim::default(),
+        &history(replica).1,
+        &NoKeys,
+    );
     Some(
         restored
             .expect("the disk responds")?
@@ -200,13 +206,13 @@ fn disk_that_has_lost_its_claimed_epoch_waits_for_an_intact_majority() {
         is_of_a_set: true,
         ..LogClaim::default()
     };
-    let (log, _) = restore(Arc::clone(&disk), &refill, &committed)
+    let (log, _) = restore(Arc::clone(&disk), &refill, &committed, &NoKeys)
         .unwrap()
         .unwrap();
     log.claim(unfenced()).unwrap();
     let mut read = Replayed::default();
     let log = qlog::open(disk, &mut read).unwrap();
-    let state = read.into_log_state(&log).unwrap();
+    let state = read.into_log_state(&log, &NoKeys).unwrap();
     assert_eq!(
         (state.database.digest(), state.claimed),
         (committed.digest(), Epoch(3))

@@ -56,7 +56,7 @@ class Cluster:
     def disk(self, name):
         """Serves a new disk from a machine of this name, and returns how nodes reach it."""
         options = [f"--file={self.folder}/{name}.blocks", "--size=64MiB", "--listen=127.0.0.1:0"]
-        target = self.start(name, "target", "serve", *options)
+        target = self.start(name, "target", "serve", "--accept-no-authentication", *options)
         return next(event["url"] for event in map(json.loads, target.stdout) if "url" in event)
 
     def begin(self, names):

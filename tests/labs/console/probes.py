@@ -45,16 +45,14 @@ TIME_SEARCH = """(() => {
 # Asks for a change without a button, and returns the status of the answer.
 STOP_WEB = "import('/page/api.js').then((api) => api.post('/groups/web/stop', {})).then(() => 200, (refusal) => refusal.status)"
 
-# Plays an earlier version, which has no state, summary or history. It also gives web an address and a replicated
-# database with a password, which the machines of this lab cannot run.
-EARLIER_VERSION = """
+# Gives web an address and a replicated database with a password, which the machines of this lab cannot run.
+ADDRESS_AND_COPY = """
 const real = fetch;
 window.fetch = async (path, options) => {
-  if (path === '/v1/history') return Response.json({}, { status: 404 });
   const answer = await real(path, options);
   if (path === '/v1/copies' && answer.ok) return Response.json([{ group: 'web', node: 'c', state: 'catching-up' }]);
   if (path !== '/v1/status') return answer;
-  const { state, summary, headline, conditions, group_facts, ...status } = await answer.json();
+  const status = await answer.json();
   Object.assign(status.groups.find((group) => group.name === 'web').resources, {
     address: { kind: 'address', state: 'online', parameters: { address: '192.0.2.50/24' } },
     data: { kind: 'postgresql', state: 'online', parameters: { data: '/srv/db', password: 'hunter' } },

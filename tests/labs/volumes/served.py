@@ -53,7 +53,7 @@ class ServedLuns(DataLuns):
         os.truncate(file, LUN_BYTES)
         options = [f"--file={file}", f"--serial=LUN{lun}", f"--iqn={target(lun)}"]
         options += [f"--listen={portal(lun, path)}" for path in ADDRESSES]
-        command = [str(self.program), "target", "serve", *options]
+        command = [str(self.program), "target", "serve", "--accept-no-authentication", *options]
         with file.with_suffix(".console").open("a") as log:
             self.servers[lun] = subprocess.Popen(command, stdout=log, stderr=log)
 

@@ -2,7 +2,7 @@
 //! [`is_secret`] recognises its name.
 
 use super::cib::parse_flag;
-use quorum_service::requests::configuration::is_secret;
+use quorum_core::views::is_password_name;
 
 /// Further words that mark a name as that of a credential.
 const NAME_WORDS: [&str; 8] = [
@@ -34,7 +34,7 @@ pub(super) fn omission_reason(name: &str, value: &str, summary: &str) -> Option<
     let is_described = summary.to_ascii_lowercase().contains("password")
         && !value.starts_with('/')
         && parse_flag(value).is_none();
-    ((is_described || may_hold_credential(name, value)) && !is_secret(name))
+    ((is_described || may_hold_credential(name, value)) && !is_password_name(name))
         .then(|| format!("{name} may contain a password and was not copied; set it by hand"))
 }
 
@@ -59,7 +59,7 @@ fn names_credential(name: &str) -> bool {
     let joined = words.concat();
     let is_marked = words.iter().any(|word| NAME_WORDS.contains(word))
         || NAME_ENDINGS.iter().any(|ending| joined.ends_with(ending));
-    !is_path && (is_marked || is_secret(&name))
+    !is_path && (is_marked || is_password_name(&name))
 }
 
 pub(super) fn contains_credential(value: &str) -> bool {

@@ -5,8 +5,8 @@ use super::cib::{Cib, Element, id, parse_flag, parse_score};
 use super::cluster::RULE_OMISSION_REASON;
 use super::credentials::may_hold_credential;
 use super::draft::{Draft, Node};
+use quorum_core::views::is_password_name;
 use quorum_core::views::{NODES_MAX, check_name};
-use quorum_service::requests::configuration::is_secret;
 
 pub(super) fn translate<'a>(cib: &Cib<'a>, draft: &mut Draft, element: Element<'a>) {
     let uname = element.attribute("uname").unwrap_or_else(|| id(element));
@@ -71,7 +71,7 @@ fn label(node: &str, attribute: &str, value: &str) -> Result<Option<String>, Str
         )),
         // Agents store their promotion scores under this prefix.
         _ if attribute.starts_with("master-") => Ok(None),
-        _ if is_secret(attribute)
+        _ if is_password_name(attribute)
             || may_hold_credential(attribute, value)
             || check_name(attribute).and(check_name(value)).is_err() =>
         {

@@ -8,7 +8,7 @@ use super::cluster::{RULE_OMISSION_REASON, properties};
 use super::credentials::contains_credential;
 use super::draft::Draft;
 use quorum_core::power::Method;
-use quorum_service::requests::configuration::is_secret;
+use quorum_core::views::is_password_name;
 use std::collections::BTreeMap;
 
 /// The word between two devices of one method.
@@ -168,7 +168,7 @@ fn translate_device<'a>(
     for (name, value) in options {
         // A `password_script` with arguments is often just `echo PASSWORD`.
         if is_credential(agent, name)
-            || is_secret(name) && value.contains(' ')
+            || is_password_name(name) && value.contains(' ')
             || contains_credential(value)
         {
             let secret = draft.unique_name("secret", &format!("{}-{name}", id(device)));
@@ -211,7 +211,7 @@ fn leaves_off(settings: &Pairs<'_>) -> bool {
 fn is_credential(agent: &str, name: &str) -> bool {
     let accepts = |value| Method::parse(&[agent.to_owned(), format!("{name}={value}")]).is_ok();
     let is_path = name.ends_with("script") || name.ends_with("file");
-    is_secret(name) && !is_path || !accepts("value") && accepts("secret:name")
+    is_password_name(name) && !is_path || !accepts("value") && accepts("secret:name")
 }
 
 /// Returns the agent that operates the device here, and renames the options for it.

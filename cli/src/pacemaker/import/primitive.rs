@@ -11,8 +11,8 @@ use super::draft::{Draft, Member, Start};
 use super::pairs::Role;
 use quorum_core::database::Value;
 use quorum_core::views::RESOURCES_MAX;
+use quorum_core::views::is_password_name;
 use quorum_resources::kinds::{self, handed_on};
-use quorum_service::requests::configuration::is_secret;
 use std::collections::BTreeMap;
 
 /// One day in seconds, the upper limit of every resource time setting.
@@ -306,7 +306,11 @@ impl Translation<'_> {
         if !member.facts().is_guest() && !is_absent {
             kinds::check(&member.kind, &member.parameters).map_err(|why| why.0)?;
         }
-        for name in member.parameters.keys().filter(|name| is_secret(name)) {
+        for name in member
+            .parameters
+            .keys()
+            .filter(|name| is_password_name(name))
+        {
             let reason = format!(
                 "the value of {name} may be a secret and was not copied; the resource stays \
                  stopped until you set it, as qctl config apply shows"

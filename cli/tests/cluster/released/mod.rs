@@ -4,6 +4,7 @@
 //! its quorum disks. The keys and the secret were made for this test. The release wrote these
 //! files, so they must never be regenerated.
 
+use crate::fixtures::secrets::files_with;
 use crate::namespace::{run_in_namespace, shell};
 use crate::world::{Target, World, until};
 use quorum_core::data_disks::{Holdings, Record, Traits};
@@ -70,7 +71,10 @@ fn wait_for_migration(world: &World, host: &str) {
         let status = world.run(host, &["status"]).document;
         (status["groups"][0]["state"] == "online").then_some(())
     });
-    assert_eq!(world.text(host, "config get cluster/level").trim(), "6");
+    // A node that returns shows the reports of the others before its replica has caught up.
+    until("the migration to reach the replica", || {
+        (world.text(host, "config get cluster/level").trim() == "6").then_some(())
+    });
     assert!(world.text(host, "config get apps/colour").contains("green"));
 }
 
@@ -185,6 +189,41 @@ fn files_of_level_5_with_the_profile_medium_open() {
         start_and_upgrade(include_bytes!("0.1.5-level-5.tar.gz"), 5, |world| {
             assert!(world.text("a", "status").contains("PROFILE   medium"));
             assert!(world.text("a", "config get apps/colour").contains("green"));
+        });
+    });
+}
+
+#[test]
+fn an_upgrade_encrypts_a_stored_password_and_erases_its_plain_copies() {
+    let name = "released::an_upgrade_encrypts_a_stored_password_and_erases_its_plain_copies";
+    run_in_namespace(name, || {
+        let world = unpack_in("image", include_bytes!("0.1.6-level-1-shared-disk.tar.gz"));
+        std::fs::rename(world.file("image/a"), world.file("a")).unwrap();
+        let disk = world.file("image/disk");
+        let _target = Target::serve_with(&disk, "127.0.0.1:3260", &["--serial=released"]);
+        let service = world.serve("a");
+        wait_for_migration(&world, "a");
+        for value in ["marked-old", "marked-new"] {
+            world
+                .run_line("a", &format!("config set apps/password={value}"))
+                .done();
+        }
+        assert!(!files_with(&disk, "marked-old").is_empty());
+        world.run_line("a", "cluster upgrade --yes").done();
+        until("the plain copies to be erased", || {
+            files_with(&disk, "marked-").is_empty().then_some(())
+        });
+        drop(service);
+        world.kill_host("a");
+        for name in ["database", "database.last"] {
+            let _may_be_absent = std::fs::remove_file(world.file("a/state").join(name));
+        }
+        let _service = world.serve("a");
+        until("the password from the log", || {
+            world
+                .text("a", "config get apps/password")
+                .contains("marked-new")
+                .then_some(())
         });
     });
 }

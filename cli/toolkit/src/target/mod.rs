@@ -1,5 +1,6 @@
 //! `qctl target`: an emulated shared disk that any machine can use.
 
+mod local_user;
 pub(crate) mod serve;
 
 use crate::common::Context;

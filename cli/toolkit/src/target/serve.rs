@@ -29,8 +29,8 @@ const DEFAULT_TARGET_NAME: &str = "iqn.2026-01.local.qctl:disk";
 /// `qctl target serve`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
-Without --listen, only this host can reach the target. Anyone who can reach it
-can take the disk, so set --chap-file before listening on a network.
+Without --chap-file, the target listens only on loopback, and admits only root
+and the user who runs it.
 
 Each line of a CHAP file has a role, a name and a secret. The file must be
 accessible only to its owner (chmod 600):
@@ -79,6 +79,9 @@ pub(crate) struct Args {
     /// Let only this initiator in; may be repeated
     #[arg(long, value_name = "IQN", value_parser = parse_iqn)]
     allow: Vec<String>,
+    /// Without --chap-file, let anyone who reaches the target read and overwrite the file
+    #[arg(long, env = "QCTL_ACCEPT_NO_AUTHENTICATION", value_parser = clap::builder::BoolishValueParser::new())]
+    accept_no_authentication: bool,
 }
 
 fn parse_address(text: &str) -> Result<SocketAddr, String> {
@@ -151,6 +154,15 @@ impl Args {
         crate::disk::opening::refuse_new_device(&self.file)?;
         let schedule = schedule(context)?;
         let keyring = keyring(context)?;
+        let has_chap = !keyring.initiators.is_empty();
+        let is_local_only = !has_chap && !self.accept_no_authentication;
+        let is_remote = |portal: &&SocketAddr| !portal.ip().to_canonical().is_loopback();
+        if let Some(portal) = self.listen.iter().find(is_remote).filter(|_| is_local_only) {
+            return Err(Failure::usage(
+                format!("anyone who reaches {portal} could read and overwrite the file"),
+                "add --chap-file (see `qctl target serve --help`), or --accept-no-authentication",
+            ));
+        }
         let backend = self.backend(schedule)?;
         let settings = Settings {
             name: self.iqn.clone(),
@@ -158,21 +170,17 @@ impl Args {
             keyring,
             wishes: Settings::negotiation_preferences(),
         };
-        let open_to_all = settings.keyring.initiators.is_empty();
         let mut server = Server::listen(&self.listen, settings, backend)
             .map_err(serve_failure)?
             .with_quirks(&self.behaviour.quirks);
+        if is_local_only {
+            server = server.admitting(super::local_user::is_root_or_own);
+        }
         let listening = ListeningEvent {
             addresses: server.addresses().to_owned(),
             args: &self,
-            chap: !open_to_all,
+            chap: has_chap,
         };
-        let non_loopback = self.listen.iter().find(|portal| !portal.ip().is_loopback());
-        if let Some(portal) = non_loopback.filter(|_| open_to_all) {
-            context.output.message(&format!(
-                "warning: without --chap-file, anyone who can reach {portal} can take the disk",
-            ));
-        }
         context.output.event(&listening)?;
         if self.urgent {
             // Best effort: the caller only reports that priority was requested. If the request

@@ -12,7 +12,6 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use quorum_core::change::code;
 use quorum_core::ids::Position;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -120,18 +119,7 @@ impl AdminClient {
         request: &R,
         within: Duration,
     ) -> Result<Reading<R::Answer>, AdminError> {
-        let reading = self.read_with(request, Some((LATEST, "true")), within)?;
-        // An older service ignores the parameter, and sends no position either.
-        if reading.position.is_none() {
-            let message = "the running service is too old to confirm that a read is up to date";
-            let next = "restart the service to run the new version: systemctl restart qctl";
-            return Err(AdminError::Problem(Problem::new(
-                code::REFUSED,
-                message,
-                next,
-            )));
-        }
-        Ok(reading)
+        self.read_with(request, Some((LATEST, "true")), within)
     }
 
     fn read_with<R: requests::Request>(

@@ -1,8 +1,9 @@
-//! Changes to the current versions of [secrets](crate::secret).
+//! Changes to the current versions of [secrets](crate::secret), and to the key of the logs.
 
 use super::code;
 use super::validator::{Validated, Validator, check_new_name, format_name_list, refuse};
 use crate::database::{Database, Effect};
+use crate::level::Level;
 use crate::secret::{self, LAST_REMOVAL, ROOT, SECRETS_MAX, SETTING, SecretId, SecretUse};
 use crate::views::key;
 
@@ -29,6 +30,15 @@ impl Validator<'_> {
         let mut edit = self.edit();
         edit.set(key(&[ROOT, name, "version"]), id.version());
         edit.set(key(&[ROOT, name, "changed"]), self.position.to_string());
+        Ok(edit.into_effects())
+    }
+
+    pub(super) fn use_log_key(&self, id: &str) -> Validated {
+        let cluster = &self.views().cluster;
+        cluster.require_level(Level::SEVEN, "an encrypted log")?;
+        check_new_name("key", id)?;
+        let mut edit = self.edit();
+        edit.set(key(&["cluster", "log_key"]), id);
         Ok(edit.into_effects())
     }
 

@@ -209,6 +209,7 @@ impl<'a> Validator<'a> {
             Verb::RecordDataDisks { update } => self.record_data_disks(update),
             Verb::RecordHistory { updates } => self.record_history(updates),
             Verb::SetSecret { id } => self.set_secret(id),
+            Verb::UseLogKey { id } => self.use_log_key(id),
             Verb::RemoveSecret { name } => self.remove_secret(name),
             Verb::SetConfig { entries } => self.set_config(entries),
             Verb::DeleteConfig { key } => self.delete_config(key),

@@ -851,6 +851,13 @@ pub enum Verb {
         #[n(0)]
         id: String,
     },
+    /// Names the key with which the logs are encrypted. Every node must have stored it.
+    #[n(182)]
+    UseLogKey {
+        /// The key's id.
+        #[n(0)]
+        id: String,
+    },
     /// Removes a secret that nothing uses.
     #[n(181)]
     RemoveSecret {

@@ -266,7 +266,7 @@ impl Database {
         self.replies.evict_old(position.place);
     }
 
-    fn apply_effects(&mut self, effects: &[Effect]) {
+    pub(crate) fn apply_effects(&mut self, effects: &[Effect]) {
         self.view_cache.invalidate(effects);
         effects.iter().for_each(|effect| self.tree.apply(effect));
     }

@@ -176,7 +176,8 @@ impl ReplyCache {
             .by_place
             .partition_point(|entry| entry.answer.position.place < *place);
         let entry = &self.by_place[at];
-        if entry.asked.content == asked.content {
+        let contents = [entry.asked.content, asked.content];
+        if contents[0] == contents[1] || contents.contains(&RequestIdentity::UNCHECKED) {
             ReplyLookup::Answered(entry.answer.clone())
         } else {
             ReplyLookup::OtherQuestion

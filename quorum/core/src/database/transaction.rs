@@ -53,6 +53,11 @@ pub struct RequestIdentity {
     pub content: u32,
 }
 
+impl RequestIdentity {
+    /// The `content` that matches any request with the same id.
+    pub const UNCHECKED: u32 = 0;
+}
+
 /// The payload of a transaction.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub enum TransactionPayload {

@@ -9,6 +9,8 @@ pub enum LogFault {
     Damaged(String),
     /// This damage keeps the node from claiming the log.
     Unrecoverable(String),
+    /// The node cannot claim the log, because it lacks the key for its encrypted values.
+    LacksKey,
     /// The owner has not finished reading the log back for a long time.
     Unverified,
 }

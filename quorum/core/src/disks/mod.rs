@@ -7,10 +7,14 @@
 //! | [`selection`] | which disk a node uses as the quorum disk |
 //! | [`hosted`] | which disks of nodes and witnesses vote |
 //! | [`recovery`] | how a cluster is recovered onto a disk |
+//! | [`encryption`] | which values a disk stores encrypted |
+//! | [`key_exchange`] | how all nodes get the key for that |
 //! | `standby` | what the rehearsals of a takeover mean for the cluster |
 
+pub mod encryption;
 mod faults;
 pub mod hosted;
+pub mod key_exchange;
 pub mod location;
 pub mod manager;
 pub mod moving;

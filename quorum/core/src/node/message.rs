@@ -3,7 +3,9 @@
 use super::{Reports, StateVersion};
 use crate::database::{Refusal, RequestIdentity};
 use crate::ids::{Incarnation, NodeNumber, Position, RequestId};
+use crate::level::Level;
 use crate::update::{Bytes, ReplicationMessage, Snapshot};
+use crate::views::Cluster;
 use crate::views::DiskPlace;
 use crate::wire;
 use minicbor::{Decode, Encode};
@@ -244,9 +246,14 @@ pub struct Request {
 }
 
 impl Request {
-    /// Returns the id with a checksum of the requester and the change.
+    /// Returns what the log records of the request: its id, and at level 6 a checksum of the
+    /// requester and the change. That would reveal four bytes of a password to the quorum disks.
     #[must_use]
-    pub(crate) fn id_with_checksum(&self) -> RequestIdentity {
+    pub(crate) fn identity(&self, cluster: &Cluster) -> RequestIdentity {
+        if cluster.has_level(Level::SEVEN) {
+            let (id, content) = (self.id, RequestIdentity::UNCHECKED);
+            return RequestIdentity { id, content };
+        }
         let mut content = crc32fast::Hasher::new();
         content.update(self.who.as_bytes());
         content.update(&[0]);

@@ -5,6 +5,7 @@ use super::absence::PROMISE_MAX_S;
 use super::alert::check_event_filter_entry;
 use super::check_name;
 use super::days::Days;
+use super::disclosure::Content::{self, Command, Harmless, Secret};
 use super::group::{Failback, Failure};
 use super::health_check::{Statuses, Target, is_check_setting};
 use super::labels::{check_label, check_labels, is_label};
@@ -23,7 +24,7 @@ use crate::kinds::TypeFacts;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Form {
     /// A string with the given maximum length in bytes.
-    Text(usize),
+    Text(usize, Content),
     /// One of these words.
     Word(&'static [&'static str]),
     /// The name of an object.
@@ -31,7 +32,7 @@ pub enum Form {
     /// A list of distinct object names.
     Names,
     /// An ordered list of strings.
-    Texts,
+    Texts(Content),
     /// Events, or kinds of alerts.
     Events,
     /// Yes or no.
@@ -126,30 +127,31 @@ const PROCESSOR_COUNT_FORM: Form = Form::Number(1, 1 << 20);
 
 pub(super) const CLUSTER_FIELDS: &[Field] = &[
     cluster_set_field("name", Form::Name),
-    cluster_set_field("profile", Form::Text(64)),
+    cluster_set_field("profile", Form::Text(64, Harmless)),
     cluster_set_field("profile_change", Form::Number(1, u32::MAX as i64)),
-    cluster_set_field("next_profile", Form::Text(64)),
+    cluster_set_field("next_profile", Form::Text(64, Harmless)),
     cluster_set_field("next_profile_change", Form::Number(1, u32::MAX as i64)),
     cluster_set_field("mode", Form::Word(&["pr", "scsi2"])),
-    cluster_set_field("disk", Form::Text(256)),
-    cluster_set_field("disk_name", Form::Text(DISK_NAME_MAX)),
+    cluster_set_field("disk", Form::Text(256, Harmless)),
+    cluster_set_field("disk_name", Form::Text(DISK_NAME_MAX, Harmless)),
     cluster_set_field("disk_from", Form::Number(0, i64::MAX)),
     cluster_set_field("disk_end", Form::Number(1, i64::MAX)),
     cluster_set_field("disk_since", Form::Position),
     cluster_set_field("disk_recovered_ms", Form::Number(0, i64::MAX)),
     cluster_set_field("recovered_from", Form::Position),
-    cluster_set_field("skipped_epochs", Form::Text(64)),
-    cluster_set_field("next_disk", Form::Text(256)),
-    cluster_set_field("next_disk_name", Form::Text(DISK_NAME_MAX)),
+    cluster_set_field("skipped_epochs", Form::Text(64, Harmless)),
+    cluster_set_field("next_disk", Form::Text(256, Harmless)),
+    cluster_set_field("next_disk_name", Form::Text(DISK_NAME_MAX, Harmless)),
     cluster_set_field("next_disk_from", Form::Number(0, i64::MAX)),
     cluster_set_field("next_disk_end", Form::Number(1, i64::MAX)),
     cluster_set_field("next_disk_since", Form::Position),
-    cluster_set_field("disks", Form::Texts),
-    cluster_set_field("next_disks", Form::Texts),
-    cluster_set_field("wanted_disks", Form::Texts),
-    cluster_set_field("spare_disks", Form::Texts),
-    cluster_set_field("silent_disks", Form::Texts),
-    cluster_set_field("no_aptpl_disks", Form::Texts),
+    cluster_set_field("disks", Form::Texts(Harmless)),
+    cluster_set_field("next_disks", Form::Texts(Harmless)),
+    cluster_set_field("wanted_disks", Form::Texts(Harmless)),
+    cluster_set_field("spare_disks", Form::Texts(Harmless)),
+    cluster_set_field("silent_disks", Form::Texts(Harmless)),
+    cluster_set_field("no_aptpl_disks", Form::Texts(Harmless)),
+    cluster_set_field("log_key", Form::Name),
     cluster_set_field("level", Form::Number(1, 1_000_000)),
     setting_field("promise_s", Form::Number(0, PROMISE_MAX_S)),
     setting_field("tolerate_s", TOLERANCE_FORM),
@@ -167,56 +169,59 @@ pub(super) const CLUSTER_FIELDS: &[Field] = &[
 
 pub(super) const NODE_FIELDS: &[Field] = &[
     cluster_set_field("number", Form::Number(1, 255)),
-    cluster_set_field("fingerprint", Form::Text(128)),
-    setting_field("addresses", Form::Texts),
+    cluster_set_field("fingerprint", Form::Text(128, Harmless)),
+    setting_field("addresses", Form::Texts(Harmless)),
     setting_field("labels", Form::Labels),
     setting_field("disk", Form::Flag),
     setting_field("memory", MEMORY_MIB_FORM),
     setting_field("processors", PROCESSOR_COUNT_FORM),
     cluster_set_field("paused", Form::Flag),
     cluster_set_field("keep", Form::Flag),
-    setting_field("watchdog", Form::Text(256)),
+    setting_field("watchdog", Form::Text(256, Harmless)),
     setting_field(
         "watchdog_timeout_s",
         Form::Number(TIMEOUT_MIN_S as i64, TIMEOUT_MAX_S as i64),
     ),
     setting_field("watchdog_trust", Form::Flag),
     setting_field("watchdog_always", Form::Flag),
-    cluster_set_field("watchdog_checked", Form::Text(TEXT_BYTES_MAX)),
-    cluster_set_field("watchdog_problem", Form::Text(TEXT_BYTES_MAX)),
-    cluster_set_field("watchdog_driver", Form::Text(TEXT_BYTES_MAX)),
+    cluster_set_field("watchdog_checked", Form::Text(TEXT_BYTES_MAX, Harmless)),
+    cluster_set_field("watchdog_problem", Form::Text(TEXT_BYTES_MAX, Harmless)),
+    cluster_set_field("watchdog_driver", Form::Text(TEXT_BYTES_MAX, Harmless)),
     cluster_set_field("watchdog_kind", Form::Word(DeviceKind::NAMES)),
     cluster_set_field("watchdog_actual_s", Form::Number(0, u32::MAX as i64)),
     cluster_set_field("watchdog_descriptor_store", Form::Flag),
     cluster_set_field("watchdog_test", Form::Position),
-    cluster_set_field("watchdog_test_failure", Form::Text(TEXT_BYTES_MAX)),
+    cluster_set_field(
+        "watchdog_test_failure",
+        Form::Text(TEXT_BYTES_MAX, Harmless),
+    ),
     cluster_set_field("watchdog_reset_ms", Form::Number(0, u32::MAX as i64)),
     cluster_set_field("leaving", Form::Flag),
     cluster_set_field("evicted", Form::Flag),
     cluster_set_field("admitted", Form::Position),
-    cluster_set_field("life", Form::Text(16)),
+    cluster_set_field("life", Form::Text(16, Harmless)),
     cluster_set_field("joined", Form::Position),
     cluster_set_field("absent", Form::Position),
     cluster_set_field("absent_s", Form::Number(1, PROMISE_MAX_S)),
     cluster_set_field("losses", Form::Moments),
-    cluster_set_field("loss_causes", Form::Texts),
-    cluster_set_field("hiccups", Form::Texts),
+    cluster_set_field("loss_causes", Form::Texts(Harmless)),
+    cluster_set_field("hiccups", Form::Texts(Harmless)),
     command_set_field("power", Form::PowerMethods),
     setting_field("power_then", Form::Word(&["on", "off"])),
     setting_field("power_trust", Form::Flag),
     cluster_set_field("power_strict", Form::Flag),
-    cluster_set_field("power_distrusted", Form::Texts),
-    cluster_set_field("power_passed", Form::Texts),
-    cluster_set_field("power_failed", Form::Texts),
+    cluster_set_field("power_distrusted", Form::Texts(Harmless)),
+    cluster_set_field("power_passed", Form::Texts(Harmless)),
+    cluster_set_field("power_failed", Form::Texts(Harmless)),
     cluster_set_field("off", Form::Position),
-    cluster_set_field("off_sent", Form::Texts),
+    cluster_set_field("off_sent", Form::Texts(Harmless)),
     cluster_set_field("off_for_test", Form::Flag),
     cluster_set_field("off_confirmed", Form::Word(&["device", "operator"])),
     cluster_set_field("off_by_hand", Form::Flag),
     cluster_set_field("off_then_on", Form::Number(1, 255)),
     cluster_set_field("off_demand", Form::Flag),
     cluster_set_field("off_test", Form::Number(1, 255)),
-    cluster_set_field("off_failure", Form::Text(TEXT_BYTES_MAX)),
+    cluster_set_field("off_failure", Form::Text(TEXT_BYTES_MAX, Harmless)),
     cluster_set_field("off_ms", Form::Number(0, i64::MAX)),
     cluster_set_field("roll_stage", Form::Word(roll::Stage::NAMES)),
     cluster_set_field("roll_at", Form::Position),
@@ -224,25 +229,25 @@ pub(super) const NODE_FIELDS: &[Field] = &[
     cluster_set_field("roll_began", Form::Position),
     cluster_set_field("roll_since_ms", Form::Number(0, i64::MAX)),
     cluster_set_field("roll_healthy_ms", Form::Number(0, i64::MAX)),
-    cluster_set_field("roll_incarnation", Form::Text(16)),
+    cluster_set_field("roll_incarnation", Form::Text(16, Harmless)),
     cluster_set_field("roll_hand_overs", Form::Number(0, 255)),
     cluster_set_field("roll_outcome", Form::Word(&["succeeded", "needs-reboot"])),
-    cluster_set_field("roll_waits_for", Form::Text(TEXT_BYTES_MAX)),
-    cluster_set_field("roll_failure", Form::Text(TEXT_BYTES_MAX)),
+    cluster_set_field("roll_waits_for", Form::Text(TEXT_BYTES_MAX, Harmless)),
+    cluster_set_field("roll_failure", Form::Text(TEXT_BYTES_MAX, Harmless)),
 ];
 
 pub(super) const ROLL_FIELDS: &[Field] = &[
     cluster_set_field("id", Form::Position),
-    cluster_set_field("command", Form::Texts),
-    cluster_set_field("check", Form::Texts),
+    cluster_set_field("command", Form::Texts(Command)),
+    cluster_set_field("check", Form::Texts(Command)),
     cluster_set_field("reboot", Form::Word(roll::Reboot::NAMES)),
     cluster_set_field("at_once", Form::Number(1, 255)),
     cluster_set_field("failback", Form::Flag),
     cluster_set_field("timeout_s", Form::Number(1, SECONDS_PER_DAY)),
     cluster_set_field("settle_s", Form::Number(0, SECONDS_PER_DAY)),
     cluster_set_field("group_settle_s", Form::Number(0, SECONDS_PER_DAY)),
-    cluster_set_field("accepted", Form::Texts),
-    cluster_set_field("halted", Form::Text(TEXT_BYTES_MAX)),
+    cluster_set_field("accepted", Form::Texts(Harmless)),
+    cluster_set_field("halted", Form::Text(TEXT_BYTES_MAX, Harmless)),
     cluster_set_field("ended", Form::Word(roll::End::NAMES)),
 ];
 
@@ -256,30 +261,30 @@ pub(super) const NETWORK_FIELDS: &[Field] = &[
 ];
 
 pub(super) const TYPE_FIELDS: &[Field] = &[
-    setting_field("program", Form::Texts),
+    setting_field("program", Form::Texts(Command)),
     setting_field("only", Form::Nodes),
 ];
 
 /// The keys of an alert, which notifies a program of events.
 pub(super) const ALERT_FIELDS: &[Field] = &[
-    setting_field("program", Form::Text(256)),
-    setting_field("to", Form::Text(256)),
+    setting_field("program", Form::Text(256, Command)),
+    setting_field("to", Form::Text(256, Secret)),
     setting_field("events", Form::Events),
-    setting_field("url_file", Form::Text(256)),
+    setting_field("url_file", Form::Text(256, Harmless)),
 ];
 
 /// The keys of the nodes' HTTPS listener, under `access/https`.
 pub(super) const ACCESS_FIELDS: &[Field] = &[
     setting_field("port", Form::Number(1, 65_535)),
-    setting_field("network", Form::Text(64)),
-    setting_field("hosts", Form::Texts),
-    setting_field("certificate", Form::Text(TEXT_BYTES_MAX)),
-    setting_field("key", Form::Text(TEXT_BYTES_MAX)),
+    setting_field("network", Form::Text(64, Harmless)),
+    setting_field("hosts", Form::Texts(Harmless)),
+    setting_field("certificate", Form::Text(TEXT_BYTES_MAX, Harmless)),
+    setting_field("key", Form::Text(TEXT_BYTES_MAX, Harmless)),
 ];
 
 /// The keys of a token for network access. The token itself is never stored in the database.
 pub(super) const TOKEN_FIELDS: &[Field] = &[
-    setting_field("sha256", Form::Text(64)),
+    setting_field("sha256", Form::Text(64, Secret)),
     setting_field("may", Form::Word(&["look", "operate", "administer"])),
     setting_field("groups", Form::Names),
     setting_field("until_ms", Form::Number(0, i64::MAX)),
@@ -287,7 +292,7 @@ pub(super) const TOKEN_FIELDS: &[Field] = &[
 
 pub(super) const GROUP_FIELDS: &[Field] = &[
     command_set_field("wanted", Form::Flag),
-    setting_field("description", Form::Text(256)),
+    setting_field("description", Form::Text(256, Harmless)),
     setting_field("prefer", Form::Nodes),
     setting_field("only", Form::Nodes),
     setting_field("spread", Form::Name),
@@ -325,7 +330,7 @@ pub(super) const GROUP_FIELDS: &[Field] = &[
     setting_field("accept_no_aptpl", Form::Flag),
     cluster_set_field("strict_disks", Form::Flag),
     cluster_set_field("sound_disks", Form::Flag),
-    cluster_set_field("disk_fault", Form::Text(TEXT_BYTES_MAX)),
+    cluster_set_field("disk_fault", Form::Text(TEXT_BYTES_MAX, Harmless)),
     cluster_set_field("disk_fault_in", Form::Position),
     cluster_set_field(
         super::foreign_guests::FIELD,
@@ -334,32 +339,32 @@ pub(super) const GROUP_FIELDS: &[Field] = &[
     cluster_set_field("hold", Form::Flag),
     cluster_set_field("node", Form::Name),
     cluster_set_field("assigned", Form::Position),
-    cluster_set_field("waits", Form::Text(64)),
+    cluster_set_field("waits", Form::Text(64, Harmless)),
     cluster_set_field("released", Form::Flag),
     cluster_set_field("fails_over", Form::Flag),
     cluster_set_field("target", Form::Name),
     cluster_set_field("back", Form::Name),
     cluster_set_field("last", Form::Name),
-    cluster_set_field("last_unlogged", Form::Text(TEXT_BYTES_MAX)),
+    cluster_set_field("last_unlogged", Form::Text(TEXT_BYTES_MAX, Harmless)),
     cluster_set_field("last_slots", Form::Flag),
     cluster_set_field("displaced", Form::Name),
     cluster_set_field("away_from", Form::Names),
     cluster_set_field("left_for", Form::Position),
     cluster_set_field("awaits", Form::Name),
-    cluster_set_field("displaced_by", Form::Text(256)),
+    cluster_set_field("displaced_by", Form::Text(256, Harmless)),
     cluster_set_field("started", Form::Position),
     cluster_set_field("restart_with_since", Form::Position),
     cluster_set_field("freed", Form::Position),
-    cluster_set_field("failed", Form::Text(TEXT_BYTES_MAX)),
+    cluster_set_field("failed", Form::Text(TEXT_BYTES_MAX, Harmless)),
     cluster_set_field("mended", Form::Flag),
     cluster_set_field("failures", Form::Failures),
     cluster_set_field("moves", Form::Moments),
     cluster_set_field("retries", Form::Number(0, u32::MAX as i64)),
-    cluster_set_field("longest_start", Form::Text(32)),
+    cluster_set_field("longest_start", Form::Text(32, Harmless)),
     cluster_set_field("deleting", Form::Flag),
     cluster_set_field("restart", Form::Position),
     cluster_set_field("copied", Form::Position),
-    cluster_set_field("clone", Form::Text(8)),
+    cluster_set_field("clone", Form::Text(8, Harmless)),
     cluster_set_field("turn", Form::Flag),
     cluster_set_field("update_failed", Form::Flag),
     cluster_set_field("migration", Form::Position),
@@ -370,14 +375,14 @@ pub(super) const GROUP_FIELDS: &[Field] = &[
     cluster_set_field("continues", Form::Position),
     cluster_set_field("continues_in", Form::Position),
     cluster_set_field("stayed", Form::Failures),
-    cluster_set_field("stayed_why", Form::Text(TEXT_BYTES_MAX)),
+    cluster_set_field("stayed_why", Form::Text(TEXT_BYTES_MAX, Harmless)),
     cluster_set_field("current", Form::Names),
     cluster_set_field("current_at", Form::Position),
     cluster_set_field("current_log", Form::Number(0, i64::MAX)),
     cluster_set_field("stale", Form::Failures),
     cluster_set_field("accepted", Form::Position),
     cluster_set_field("restored", Form::Position),
-    cluster_set_field("marks", Form::Texts),
+    cluster_set_field("marks", Form::Texts(Harmless)),
     cluster_set_field("quorum_primary", Form::Name),
     cluster_set_field("quorum_misses", Form::Number(1, 255)),
     cluster_set_field("refills", Form::Failures),
@@ -386,7 +391,7 @@ pub(super) const GROUP_FIELDS: &[Field] = &[
 ];
 
 pub(super) const RESOURCE_FIELDS: &[Field] = &[
-    command_set_field("kind", Form::Text(KIND_NAME_MAX)),
+    command_set_field("kind", Form::Text(KIND_NAME_MAX, Harmless)),
     setting_field("needs", Form::Names),
     setting_field("own_monitor", Form::Flag),
     setting_field("restart", Form::Word(&["move", "stay", "never"])),
@@ -398,24 +403,24 @@ pub(super) const RESOURCE_FIELDS: &[Field] = &[
     setting_field("stop_s", Form::Number(1, SECONDS_PER_DAY)),
     setting_field("reload_signal", Form::Word(&["HUP", "USR1", "USR2"])),
     setting_field(StrayRule::SETTING, Form::Word(StrayRule::WORDS)),
-    setting_field(super::secrets::SETTING, Form::Texts),
+    setting_field(super::secrets::SETTING, Form::Texts(Harmless)),
     setting_field("check", Form::Check),
     setting_field("check_status", Form::Statuses),
-    setting_field("check_text", Form::Text(256)),
+    setting_field("check_text", Form::Text(256, Secret)),
     setting_field("check_interval_s", Form::Number(1, SECONDS_PER_DAY)),
     setting_field("check_timeout_s", Form::Number(1, SECONDS_PER_DAY)),
     setting_field("check_failures", Form::Number(1, 1000)),
     command_set_field("wanted", Form::Flag),
-    command_set_field("follows", Form::Texts),
+    command_set_field("follows", Form::Texts(Harmless)),
     cluster_set_field("added", Form::Position),
     cluster_set_field("cleared", Form::Position),
     cluster_set_field("files", Form::Bytes(FILES_BYTES_MAX)),
-    cluster_set_field("unstored", Form::Text(TEXT_BYTES_MAX)),
+    cluster_set_field("unstored", Form::Text(TEXT_BYTES_MAX, Harmless)),
     cluster_set_field("strict", Form::Flag),
     cluster_set_field("mounted", Form::Flag),
     cluster_set_field("last_run_s", Form::Number(0, u32::MAX as i64)),
-    cluster_set_field("boot", Form::Text(64)),
-    cluster_set_field("running", Form::Text(32 * 1024)),
+    cluster_set_field("boot", Form::Text(64, Secret)),
+    cluster_set_field("running", Form::Text(32 * 1024, Secret)),
 ];
 
 /// Maximum total size of the files that move with one resource, in bytes.
@@ -481,9 +486,14 @@ fn field_at(names: &[&str]) -> Option<Field> {
         ["access", "https", last] => ("access", last),
         ["tokens", _, last] => ("tokens", last),
         ["groups", _, "resources", _, last] => ("resources", last),
-        ["witnesses", _, "disk"] => return Some(setting_field("disk", Form::Text(DISK_NAME_MAX))),
+        ["witnesses", _, "disk"] => {
+            return Some(setting_field("disk", Form::Text(DISK_NAME_MAX, Harmless)));
+        }
         ["groups", _, "resources", _, "parameters", _] | ["alerts", _, "parameters", _] => {
-            return Some(setting_field("parameters", Form::Text(TEXT_BYTES_MAX)));
+            return Some(setting_field(
+                "parameters",
+                Form::Text(TEXT_BYTES_MAX, Secret),
+            ));
         }
         _ => return None,
     };
@@ -492,13 +502,41 @@ fn field_at(names: &[&str]) -> Option<Field> {
 }
 
 impl Form {
+    /// Returns what a value of this type can hold. A resource's type knows more of its parameters.
+    #[must_use]
+    pub const fn content(self) -> Content {
+        match self {
+            Self::Text(_, content) | Self::Texts(content) => content,
+            Self::Check => Command,
+            Self::PowerMethods | Self::Bytes(_) => Secret,
+            Self::Word(_)
+            | Self::Name
+            | Self::Names
+            | Self::Events
+            | Self::Flag
+            | Self::Number(..)
+            | Self::Position
+            | Self::Prefix
+            | Self::Failback
+            | Self::Moments
+            | Self::Failures
+            | Self::Days
+            | Self::Statuses
+            | Self::Instances
+            | Self::Storage
+            | Self::Nodes
+            | Self::Labels
+            | Self::References => Harmless,
+        }
+    }
+
     /// Validates a value against this type.
     ///
     /// # Errors
     /// Returns the reason, phrased to follow the key's name.
     pub fn check(self, value: &Value) -> Result<(), String> {
         match self {
-            Self::Text(bytes_max) => {
+            Self::Text(bytes_max, _) => {
                 let text = expect_text(value)?;
                 if text.len() > bytes_max {
                     return Err(format!("is longer than {bytes_max} bytes"));
@@ -532,7 +570,7 @@ impl Form {
                     None => Ok(()),
                 }
             }
-            Self::Texts => expect_list(value)?
+            Self::Texts(_) => expect_list(value)?
                 .iter()
                 .try_for_each(|text| check_printable(text)),
             Self::Storage => expect_list(value)?.iter().try_for_each(|text| {
@@ -562,11 +600,11 @@ impl Form {
                 .map_err(|_| "is not a position such as 7.1234".into()),
             Self::Failback => expect_text(value)?.parse::<Failback>().map(|_| ()),
             Self::Check => {
-                Self::Text(TEXT_BYTES_MAX).check(value)?;
+                Self::Text(TEXT_BYTES_MAX, Command).check(value)?;
                 expect_text(value)?.parse::<Target>().map(|_| ())
             }
             Self::Statuses => {
-                Self::Text(256).check(value)?;
+                Self::Text(256, Harmless).check(value)?;
                 expect_text(value)?.parse::<Statuses>().map(|_| ())
             }
             Self::Instances => expect_text(value)?.parse::<super::Instances>().map(|_| ()),
@@ -599,7 +637,7 @@ impl Form {
     /// Returns the reason, phrased to follow the key's name.
     pub fn parse(self, typed: &str) -> Result<Value, String> {
         let value = match self {
-            Self::Text(_)
+            Self::Text(..)
             | Self::Word(_)
             | Self::Name
             | Self::Position
@@ -613,7 +651,7 @@ impl Form {
             | Self::Nodes
             | Self::Labels
             | Self::References
-            | Self::Texts
+            | Self::Texts(_)
             | Self::Storage
             | Self::Events
             | Self::Moments

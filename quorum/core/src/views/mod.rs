@@ -21,6 +21,7 @@ mod copies;
 pub(crate) mod data_disks;
 mod days;
 mod dependencies;
+mod disclosure;
 mod disk_set;
 pub(crate) mod episode_step;
 mod exclusive;
@@ -62,6 +63,8 @@ pub use cluster::{Cluster, DiskPlace, HandOver, ResourceType};
 pub(crate) use cluster::{DISK_KEYS, DISK_SINCE_KEYS, NEXT_DISK_KEYS, is_disk_key};
 pub use copies::{Copies, Quorum, Replication};
 pub use days::Days;
+pub(crate) use disclosure::is_private;
+pub use disclosure::{Content, holds_password, is_password_name};
 pub use disk_set::DiskSet;
 pub use exclusive::{Duplicate, exclusive_directory};
 pub use fields::{

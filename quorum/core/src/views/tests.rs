@@ -86,5 +86,9 @@ fn user_input_is_parsed_according_to_its_field() {
     assert!(typed("groups/web/resources/www/restart", "later").is_err());
     assert_eq!(form_of("groups/web/colour"), None);
     assert_eq!(form_of("groups/web"), None);
-    assert!(Form::Text(3).check(&"a\u{1b}".into()).is_err());
+    assert!(
+        Form::Text(3, super::Content::Harmless)
+            .check(&"a\u{1b}".into())
+            .is_err()
+    );
 }

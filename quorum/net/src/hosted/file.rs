@@ -314,6 +314,7 @@ fn read_record(file: &File, at: u64) -> io::Result<Option<Vec<u8>>> {
 mod tests {
     use super::*;
     use quorum_core::database::Value;
+    use quorum_core::disks::encryption::NoKeys;
     use quorum_core::disks::manager::Replayed;
 
     /// The disk of the first of two nodes, captured after a power loss. Each line has an offset and
@@ -346,7 +347,7 @@ mod tests {
 
         let mut replayed = Replayed::default();
         let log = qlog::open(Region(disk.handle()), &mut replayed).unwrap();
-        let log = replayed.into_log_state(&log).unwrap();
+        let log = replayed.into_log_state(&log, &NoKeys).unwrap();
         assert_eq!(log.claimed, log.database.position().epoch);
         let shop = log.database.get("apps/shop");
         assert_eq!(shop, Some(&Value::from("open")));

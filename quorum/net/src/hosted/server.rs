@@ -226,7 +226,7 @@ impl Shared {
         let mut request: Request = wire::receive(&mut peer)?;
         let certificate = peer.conn.peer_certificates().and_then(<[_]>::first);
         let node = certificate.and_then(|certificate| Fingerprint::of(certificate).ok());
-        let (Some(node), &Request::Hello { takes_sparse, .. }) = (node, &request) else {
+        let (Some(node), Request::Hello { .. }) = (node, &request) else {
             return Err(io::ErrorKind::InvalidData.into());
         };
         let requests = self.mark_authenticated(number, node);
@@ -247,7 +247,7 @@ impl Shared {
                 let begun = lock(&self.connections).retire(*other, node);
                 done.data = begun.into_iter().flat_map(u64::to_be_bytes).collect();
             }
-            if let (Reply::Done(done), Some(true)) = (&mut reply, takes_sparse) {
+            if let Reply::Done(done) = &mut reply {
                 done.omit_zeros();
             }
             wire::send(&mut peer, &reply)?;

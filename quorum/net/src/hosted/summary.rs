@@ -27,6 +27,7 @@ use minicbor::{Decode, Encode};
 use qlog::{OpenError, Recovered, Storage};
 use quorum_arbiter::lun::Lun;
 use quorum_core::database::Database;
+use quorum_core::disks::encryption::{Keys, encrypt};
 use quorum_core::disks::manager::Replayed;
 use scsi::wire::cdb::Cdb;
 use scsi::wire::sense::Sense;
@@ -82,14 +83,15 @@ pub(super) struct Summary {
 }
 
 /// Opens the log on any kind of quorum disk. `storage` must belong to `lun`, and `replica` is this
-/// node's database.
+/// node's database. The result is still [encrypted](quorum_core::disks::encryption).
 pub fn open_log<S: Storage + Clone>(
     lun: &Lun,
     storage: S,
     reading: ReadPurpose,
-    replica: &Database,
+    (replica, keys): (&Database, &dyn Keys),
 ) -> Result<(Recovered<S>, Replayed), OpenError> {
-    let summary = match lun.is_hosted().then(|| fetch(lun, reading, replica)) {
+    let stored = lun.is_hosted().then(|| encrypt(replica, keys));
+    let summary = match stored.as_ref().map(|stored| fetch(lun, reading, stored)) {
         Some(Ok(summary)) => summary,
         Some(Err(source)) if reading == ReadPurpose::Claim => {
             let what = "the summary of the log";
@@ -101,8 +103,9 @@ pub fn open_log<S: Storage + Clone>(
         }
         Some(Err(_)) | None => None,
     };
+    let summary = summary.zip(stored);
     let (log, mut replayed) =
-        if let Some(opened) = summary.and_then(|summary| summary.open(storage.clone(), replica)) {
+        if let Some(opened) = summary.and_then(|(it, stored)| it.open(storage.clone(), &stored)) {
             opened
         } else {
             let mut replayed = Replayed::default();

@@ -11,6 +11,7 @@ use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::lun::Lun;
 use quorum_core::arbitration::Mode;
 use quorum_core::database::{Database, Effect, Transaction, TransactionPayload, Value};
+use quorum_core::disks::encryption::NoKeys;
 use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
 use quorum_core::times::Profile;
 use scsi::device::{Data, DeviceError};
@@ -431,7 +432,8 @@ fn a_host_sends_a_summary_in_place_of_its_log() {
         let device = world.open_as(node).unwrap().paths[0].device.take().unwrap();
         let lun = Lun::open_with(device, TIMEOUT, Some(TIMEOUT)).unwrap();
         received.store(0, Ordering::Relaxed);
-        let (found, replayed) = open_log(&lun, lun.unfenced(), ReadPurpose::Claim, copy).unwrap();
+        let (found, replayed) =
+            open_log(&lun, lun.unfenced(), ReadPurpose::Claim, (copy, &NoKeys)).unwrap();
         assert!(
             received.load(Ordering::Relaxed) < bytes_max,
             "{received:?} bytes"

@@ -27,7 +27,7 @@ pub(super) enum Request {
         /// The highest change count that this node has received from the disk.
         #[n(1)]
         seen: u64,
-        /// Whether the node understands [`RequestResult::omitted`]. Version 0.1.2 does not.
+        /// Always set, because a host of version 0.1.6 uses [`RequestResult::omitted`] only then.
         #[n(2)]
         takes_sparse: Option<bool>,
     },

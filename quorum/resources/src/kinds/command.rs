@@ -6,6 +6,7 @@ use super::type_info::{Hooks, ResourceTypeInfo, optional_parameter, required_par
 use super::{Outcome, Place, Trouble};
 use crate::launch::Launch;
 use quorum_core::kinds;
+use quorum_core::views::Content::{Command, Harmless};
 use std::collections::BTreeMap;
 
 /// The type that needs no worker.
@@ -30,15 +31,21 @@ pub(super) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
     parameters: &[
         required_parameter(
             "command",
+            Command,
             "the program and its arguments, with shell quoting",
         ),
         optional_parameter(
             "notify",
+            Harmless,
             "if `yes`, the resource is online only after the program sends READY=1 to NOTIFY_SOCKET",
         ),
-        optional_parameter("user", "the user that runs it; by default root"),
-        optional_parameter("env_file", "a file of NAME=VALUE lines for its environment"),
-        optional_parameter("directory", "its working directory; by default /"),
+        optional_parameter("user", Harmless, "the user that runs it; by default root"),
+        optional_parameter(
+            "env_file",
+            Harmless,
+            "a file of NAME=VALUE lines for its environment",
+        ),
+        optional_parameter("directory", Harmless, "its working directory; by default /"),
     ],
     new: None,
     hooks: Hooks {

@@ -6,7 +6,10 @@ use super::{
     address, command, custom, filesystem, mirror, nfs, ocf, postgresql, probe, program, unit, vm,
     volume_group,
 };
+use crate::launch::account::Account;
 use quorum_core::kinds::{ALL, TypeFacts};
+use quorum_core::nfs::EXPORT_PREFIX;
+use quorum_core::views::{Content, Resource};
 use std::collections::BTreeMap;
 
 /// One entry for each type that the core knows. The array length enforces this.
@@ -55,6 +58,33 @@ pub fn look_up_type(kind: &str) -> Result<&'static ResourceTypeInfo, Trouble> {
             "unknown resource type {kind:?}; this version of qctl supports {names}"
         ))
     })
+}
+
+/// Returns what a parameter of this type can hold. Unless the type declares it, that is anything.
+#[must_use]
+pub fn content_of(kind: &str, parameter: &str) -> Content {
+    let facts = TypeFacts::of(kind);
+    if facts.address_parameter == Some(parameter) {
+        return Content::Harmless;
+    }
+    let is_export = facts.name == nfs::DECLARATION.name && parameter.starts_with(EXPORT_PREFIX);
+    let name = if is_export { EXPORT_PREFIX } else { parameter };
+    let mut declared = declaration_of(kind)
+        .into_iter()
+        .flat_map(|it| it.parameters);
+    let declared = declared.find(|one| one.name == name);
+    declared.map_or(Content::Secret, |one| one.content)
+}
+
+/// Returns whether the parameter `user` names this user, or a process of the resource's unit on this
+/// node belongs to it. The lookup may block.
+#[must_use]
+pub fn runs_as(resource: &Resource, uid: u32) -> bool {
+    let is_named = |name: &String| {
+        let (user, _group) = name.split_once(':').unwrap_or((name, ""));
+        Account::find(user, "").is_ok_and(|account| account.uid().as_raw() == uid)
+    };
+    resource.parameters.get("user").is_some_and(is_named) || unit::runs_as(resource, uid)
 }
 
 /// Creates a resource without starting it.

@@ -6,6 +6,7 @@ use super::rehearsal::Rehearsal;
 use super::standby::{Standby, Survey};
 use super::{Kind, Outcome, Place, Trouble};
 use quorum_core::kinds::TypeFacts;
+use quorum_core::views::Content;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -73,20 +74,32 @@ pub struct ParameterInfo {
     pub what: &'static str,
     /// Whether the parameter is required.
     pub is_needed: bool,
+    /// Whether it can hold a secret.
+    pub content: Content,
 }
 
-pub(super) const fn required_parameter(name: &'static str, what: &'static str) -> ParameterInfo {
+pub(super) const fn required_parameter(
+    name: &'static str,
+    content: Content,
+    what: &'static str,
+) -> ParameterInfo {
     ParameterInfo {
         name,
         what,
+        content,
         is_needed: true,
     }
 }
 
-pub(super) const fn optional_parameter(name: &'static str, what: &'static str) -> ParameterInfo {
+pub(super) const fn optional_parameter(
+    name: &'static str,
+    content: Content,
+    what: &'static str,
+) -> ParameterInfo {
     ParameterInfo {
         name,
         what,
+        content,
         is_needed: false,
     }
 }

@@ -49,7 +49,7 @@ impl Account {
         Ok(Some(account))
     }
 
-    pub(super) const fn uid(&self) -> Uid {
+    pub(crate) const fn uid(&self) -> Uid {
         self.user.uid
     }
 

@@ -327,7 +327,7 @@ impl Client {
     /// starts.
     ///
     /// # Errors
-    /// Returns [`Refusal::Malformed`] from an older monitor that does not know this order.
+    /// Fails if the monitor does not answer.
     pub fn end_all(&self, grace: Duration) -> Result<(), ClientError> {
         let grace_ns = nanoseconds(Instant::since_zero(grace));
         self.request(MonitorOrder::EndAll { grace_ns }).map(drop)

@@ -45,37 +45,14 @@ fn shut_down_monitor(socket: &Path, grace: Duration) -> Result<(), ClientError> 
         Err(why) => return Err(why),
     };
     let until = Instant::now() + grace + KILL_TIMEOUT;
-    let is_late = || {
+    client.end_all(grace)?;
+    while !matches!(client.list(), Err(ClientError::Unreachable(_))) {
         std::thread::sleep(POLL_INTERVAL);
-        Instant::now() >= until
-    };
-    match client.end_all(grace) {
-        Ok(()) => {
-            while !matches!(client.list(), Err(ClientError::Unreachable(_))) {
-                if is_late() {
-                    return Err(ClientError::Silent);
-                }
-            }
-            return Ok(());
-        }
-        // An older monitor needs a separate stop for each group.
-        Err(ClientError::Refused(_)) => {}
-        Err(why) => return Err(why),
-    }
-    let alive = || -> Result<Vec<String>, ClientError> {
-        let groups = client.list()?.into_iter();
-        let alive = groups.filter(|group| group.state.is_there());
-        Ok(alive.map(|group| group.group).collect())
-    };
-    for group in alive()? {
-        client.stop(&group, grace)?;
-    }
-    while !alive()?.is_empty() {
-        if is_late() {
+        if Instant::now() >= until {
             return Err(ClientError::Silent);
         }
     }
-    client.end()
+    Ok(())
 }
 
 fn has_no_listener(error: &io::Error) -> bool {

@@ -14,6 +14,7 @@ use quorum_core::node::{Message, Node, Request};
 use quorum_core::times::ClusterTimes;
 use quorum_net::comms::{NotSent, Payload, Records};
 use quorum_net::identity::Identity;
+use quorum_net::log_keys::LogKeys;
 use quorum_net::seat::Seat;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,6 +40,7 @@ pub(crate) struct Context {
     pub(crate) exit: Exit,
     pub(crate) changes: crate::base::changes::Changes,
     pub(crate) secrets: crate::base::secrets::Holdings,
+    pub(crate) log_keys: Arc<LogKeys>,
     pub(crate) probes: crate::base::evidence::Probes,
     pub(crate) node_faults: crate::base::node_faults::NodeFaults,
     /// The groups that this node should not get because of its standbys, each with the reason.

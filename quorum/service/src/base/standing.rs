@@ -5,6 +5,7 @@
 //! | the entry that evicts it | refused | deleted |
 //! | a replica without it | refused | kept |
 //! | a peer rejects it, and it has no lease | refused | kept |
+//! | all peers reject it, and an operator has run `node leave` | refused | deleted |
 
 use super::Context;
 use super::conditions::{Condition, Machine, NodeDetails};
@@ -26,6 +27,19 @@ impl Context {
     /// stopped. A rejection is not enough: a peer with an outdated replica also rejects a member.
     pub(crate) fn is_out(&self) -> bool {
         self.node.has_left() || self.is_unlisted() || self.has_left_alone
+    }
+
+    /// Returns whether this machine may delete its secrets. One peer's rejection is no reason: that
+    /// peer's replica may be stale, and this node may have the only copy.
+    pub(crate) fn is_eviction_confirmed(&self) -> bool {
+        let is_rejected_by_all = || {
+            let nodes = self.node.views().nodes.values();
+            let mut others = nodes.filter(|node| node.number != self.me && !node.evicted);
+            self.refused_by.any_confirmed()
+                && others.all(|node| self.refused_by.is_confirmed(node.number))
+        };
+        has_applied_eviction(&self.node)
+            || self.has_left_alone && self.is_seeking() && is_rejected_by_all()
     }
 
     pub(crate) fn is_seeking(&self) -> bool {

@@ -65,7 +65,10 @@ impl Disks {
     /// the journal leaves out the failure of each attempt.
     pub(crate) fn refuses_log(&self, cx: &Context) -> bool {
         let faults = self.custody.log_faults(&cx.node, now());
-        matches!(faults[..], [(None, LogFault::Unrecoverable(_))])
+        matches!(
+            faults[..],
+            [(None, LogFault::Unrecoverable(_) | LogFault::LacksKey)]
+        )
     }
 
     pub(super) fn report(&mut self, cx: &Context, report: Report) {

@@ -40,16 +40,10 @@ impl OpenSlot {
         let report_log = report.clone();
         let report_log =
             Box::new(move |ticket, update| report_log(SlotEvent::Log(ticket, update), None));
-        let (node, rival) = (seat.node.0, Arc::default());
+        let rival = Arc::default();
         Ok(Self {
             name: seat.disk.clone(),
-            writer: Writer::for_slot(
-                seat.log_name(),
-                founding,
-                node,
-                Arc::clone(&rival),
-                report_log,
-            )?,
+            writer: Writer::for_slot(&seat, founding, Arc::clone(&rival), report_log)?,
             contender: Contender::for_slot(
                 seat,
                 founding,

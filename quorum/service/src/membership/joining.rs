@@ -10,6 +10,7 @@ use quorum_arbiter::host::now;
 use quorum_core::change::code;
 use quorum_core::node::ProfileChanges;
 use quorum_net::invite::Invitations;
+use quorum_net::log_keys::LogKey;
 use quorum_net::seat::Known;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -82,6 +83,9 @@ pub(crate) struct Welcome {
     /// The fingerprint under which the cluster lists the joiner.
     #[serde(default)]
     pub(crate) key: Option<String>,
+    /// The keys of the logs, without which the joiner could not replace the owner.
+    #[serde(default)]
+    pub(crate) log_keys: Vec<LogKey>,
 }
 
 /// Creates an invitation. The other nodes need not know about it.
@@ -140,6 +144,7 @@ pub(crate) fn admission(cx: &Context, name: &str) -> Option<Welcome> {
     Some(Welcome {
         admission,
         key: views.nodes.get(name)?.fingerprint.clone(),
+        log_keys: cx.log_keys.all(),
         profile_note: note.map(|note| StoredNote::new(&cx.seat, note)),
     })
 }

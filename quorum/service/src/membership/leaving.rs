@@ -220,18 +220,24 @@ pub(crate) fn is_own_leave(cx: &Context, ask: &Ask) -> bool {
 }
 
 /// Handles `node leave` on a machine that is shut out, for which no owner would record it. The
-/// machine keeps its files, and is a node again if it gets a lease.
+/// machine is a node again if it gets a lease. It keeps its files, and its secrets unless its
+/// eviction is confirmed.
 pub(crate) fn leave_alone(cx: &mut Context, ask: Ask) {
     let was_out = std::mem::replace(&mut cx.has_left_alone, true);
     cx.changed |= Topics::STANDING;
     let result = "this machine terminates its groups, and gives its systemd units back";
     let remark = "to keep it out after a reboot: systemctl disable qctl";
+    let secrets = if cx.is_eviction_confirmed() {
+        "it deletes its secrets"
+    } else {
+        "it keeps its secrets, because not all other nodes have confirmed that it was evicted"
+    };
     ask.reply.answer(Changed {
         changed: !was_out,
         position: cx.node.replica().position().to_string(),
         everywhere: false,
         result: Some(result.to_owned()),
-        remarks: vec![remark.to_owned()],
+        remarks: vec![remark.to_owned(), secrets.to_owned()],
     });
 }
 

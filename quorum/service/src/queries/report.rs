@@ -5,12 +5,14 @@ use crate::base::journal::time_text;
 use crate::base::peer_query::{PeerQueries, Purpose};
 use crate::base::question::{Question, Replies};
 use crate::base::{Context, clock};
-use crate::requests::secrets;
+use crate::requests::disclosure::{LEFT_OUT, Reader};
 use crate::status::builder::Sources;
 use crate::status::metrics;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::SupportReport;
+use quorum_core::database::{Database, Key};
 use quorum_core::history::is_history;
+use quorum_core::views::{Content, holds_password};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -20,8 +22,6 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Each node contributes its latest events, at most this many.
 const EVENTS_MAX: usize = 2000;
-
-const REDACTED: &str = "(left out)";
 
 /// Minimum length of a secret that is also redacted from the rest of the report. A shorter secret
 /// would match by chance.
@@ -59,6 +59,7 @@ pub(crate) fn own_report_builder(sources: Sources<'_>) -> impl FnOnce() -> Value
         for resource in groups.flat_map(|group| group.resources.values_mut()) {
             resource.parameters.clear();
         }
+        status.roll = (status.roll.take()).map(|roll| Reader::ThirdParty.conceal_in_roll(roll));
         let mut events = VecDeque::new();
         while let Some(event) = reader.next(Duration::ZERO) {
             events.push_back(event);
@@ -113,10 +114,7 @@ pub(crate) fn support_report(
         .map(|node| node.name.clone());
     let mut unresponsive: Vec<String> = all.collect();
     move || {
-        let values = database.below("").filter(|(key, _)| !is_history(key));
-        let values = values.map(|(key, value)| (key.to_string(), value.to_string()));
-        let mut config = values.collect();
-        let hidden = redact_secrets(&mut config);
+        let (mut config, hidden) = redact(&database);
         config
             .values_mut()
             .for_each(|text| erase_secrets(text, &hidden));
@@ -150,47 +148,32 @@ fn operating_system_name() -> Option<String> {
     Some(name.trim_matches('"').to_owned())
 }
 
-/// Redacts the secrets in the configuration. Returns the secrets that may also appear elsewhere in
-/// the report. This redaction is stricter than for local users, because the report goes to third
-/// parties.
-fn redact_secrets(config: &mut BTreeMap<String, String>) -> Vec<String> {
-    let mut hidden = Vec::new();
-    for (key, value) in config {
-        let names: Vec<&str> = key.split('/').collect();
-        match names[..] {
-            ["apps", ..] | ["tokens", _, "sha256"] => REDACTED.clone_into(value),
-            ["alerts", _, "to"] => hidden.push(std::mem::replace(value, REDACTED.to_owned())),
-            [.., "parameters", name] if secrets::is_secret(name) || has_url_credentials(value) => {
-                hidden.push(std::mem::replace(value, REDACTED.to_owned()));
-            }
-            ["alerts", _, "parameters", _] => REDACTED.clone_into(value),
-            [.., "parameters", "command" | "program"] | ["types", _, "program"] => {
-                if let Some(end) = value.find([' ', ',']) {
-                    value.replace_range(end.., &format!(" {REDACTED}"));
-                }
-            }
-            // Such as options=user=x,password=y.
-            [.., "parameters", _] if secrets::is_secret(value) => REDACTED.clone_into(value),
-            _ => {}
-        }
-    }
+/// Returns the harmless part of the configuration, and the known secrets, which a program may have
+/// repeated in a message.
+fn redact(database: &Database) -> (BTreeMap<String, String>, Vec<String>) {
+    let view = Reader::ThirdParty.view_of(database);
+    let values = || database.below("").filter(|(key, _)| !is_history(key));
+    let config = values().map(|(key, value)| (key.to_string(), view.show(key, value).to_string()));
+    let values = values().map(|(key, value)| (key, value.to_string()));
+    let hidden = values.filter(|(key, value)| is_known_secret(key, value));
+    let mut hidden = Vec::from_iter(hidden.map(|(_, value)| value));
     hidden.retain(|secret| secret.len() >= SEARCHED_BYTES_MIN);
     // Redact the longest secrets first, because one secret may contain another.
     hidden.sort_by(|one, other| (other.len(), other).cmp(&(one.len(), one)));
     hidden.dedup();
-    hidden
+    (config.collect(), hidden)
 }
 
-/// Returns whether the value contains a URL with a user name, and possibly a password.
-fn has_url_credentials(value: &str) -> bool {
-    let rest = value.split_once("://");
-    rest.is_some_and(|(_, rest)| rest.contains('@'))
+fn is_known_secret(key: &Key, value: &str) -> bool {
+    matches!(Vec::from_iter(key.names())[..], ["alerts", _, "to"])
+        || holds_password(key.as_str())
+        || Content::Location.conceal(value, LEFT_OUT).is_some()
 }
 
 fn erase_secrets(text: &mut String, secrets: &[String]) {
     for secret in secrets {
         if text.contains(secret) {
-            *text = text.replace(secret, REDACTED);
+            *text = text.replace(secret, LEFT_OUT);
         }
     }
 }
@@ -210,32 +193,33 @@ fn erase_secrets_in_json(value: &mut Value, secrets: &[String]) {
 
 #[cfg(test)]
 mod tests {
-    use super::redact_secrets;
-    use std::collections::BTreeMap;
+    use super::redact;
+    use quorum_core::database::{Database, Effect};
 
     #[test]
-    fn only_possible_secrets_are_redacted() {
+    fn all_that_can_be_secret_is_left_out() {
         let parameter = |name| format!("groups/db/resources/server/parameters/{name}");
         let cases = [
             (
-                parameter("command"),
-                "/bin/db -p hunter2",
-                "/bin/db (left out)",
+                "groups/db/resources/server/kind".into(),
+                "filesystem",
+                "filesystem",
             ),
             (parameter("db_passwd"), "hunter2", "(left out)"),
             (parameter("options"), "user=x,password=y", "(left out)"),
-            (parameter("source"), "pg://anna:pw@db/x", "(left out)"),
+            (parameter("disk"), "//anna:pw@db/x", "//(left out)@db/x"),
             (parameter("at"), "/srv/db", "/srv/db"),
             ("alerts/chat/to".into(), "https://chat/T0", "(left out)"),
             ("apps/shop/key".into(), "1", "(left out)"),
             ("groups/db/prefer".into(), "a,b", "a,b"),
         ];
-        let set = cases.iter().map(|case| (case.0.clone(), case.1.to_owned()));
-        let mut config: BTreeMap<String, String> = set.collect();
-        let hidden = redact_secrets(&mut config);
+        let set = cases
+            .iter()
+            .map(|(key, value, _)| Effect::Set(key.parse().unwrap(), (*value).into()));
+        let (config, hidden) = redact(&Database::new().with(&Vec::from_iter(set)));
         for (key, _, shown) in cases {
             assert_eq!(config[&key], shown, "{key}");
         }
-        assert_eq!(hidden, ["pg://anna:pw@db/x", "https://chat/T0", "hunter2"]);
+        assert_eq!(hidden, ["https://chat/T0", "//anna:pw@db/x", "hunter2"]);
     }
 }

@@ -34,7 +34,7 @@ pub(crate) fn query_disk_visibility(cx: &mut Context, queries: &mut PeerQueries,
         purpose: Purpose::DiskVisibility,
         nodes: cx.members().into_iter().chain([cx.me]).collect(),
         timeout: REPLY_TIMEOUT,
-        // Retry only the initial query, which tests whether a node's version supports disk sets.
+        // Retry only the initial query, which tests whether each node answers.
         // Probing a real disk may be slow, and two probes must not overlap.
         repeat_every: (place.wwid == DiskSet::NO_SINGLE_DISK).then_some(REPEAT_EVERY),
     };
@@ -52,10 +52,9 @@ pub(crate) fn on_visibility_query(
     ticket: u64,
     place: DiskPlace,
 ) {
-    // The sender uses this placeholder name to test for disk set support. An earlier version fails
-    // the test, because it searches for a disk with that name.
-    let is_version_test = place.wwid == DiskSet::NO_SINGLE_DISK;
-    let needs_disk = !is_version_test && cx.node.views().uses_disk(&cx.seat.own_name);
+    // The sender uses this placeholder name to test whether the node answers.
+    let is_ping = place.wwid == DiskSet::NO_SINGLE_DISK;
+    let needs_disk = !is_ping && cx.node.views().uses_disk(&cx.seat.own_name);
     let finder = disks.finder(cx);
     peer_query::spawn_reply(cx, from, move || {
         let why = needs_disk.then(|| finder.find(&place).err()).flatten();

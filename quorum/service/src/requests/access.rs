@@ -10,6 +10,7 @@
 use crate::base::changes::ParsedChange;
 use crate::base::client::{Ask, Verb as Method, not_found_error};
 use crate::base::journal::{NewJournalEvent, time_text};
+use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, clock};
 use crate::http::{HttpsServer, ListenSettings, Policy, Token};
 use crate::membership::leaving;
@@ -21,18 +22,47 @@ use quorum_api::requests::{
     RevokeAccess,
 };
 use quorum_arbiter::host::now;
+use quorum_core::Instant;
 use quorum_core::change::{Verb, code};
 use quorum_core::database::{Database, Value};
 use quorum_core::views::check_name;
 use rustls::pki_types::ServerName;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
+use std::time::Duration;
 
 const HTTPS_KEY: &str = "access/https";
 const TOKENS_KEY: &str = "tokens";
 
 /// Maximum number of tokens. Every node reads all of them after each change to the cluster.
 const TOKENS_MAX: usize = 256;
+
+/// How long a node without a lease, which cannot learn of a revocation, still accepts tokens.
+const TOKENS_WITHOUT_LEASE: Duration = Duration::from_mins(15);
+
+/// Returns when this node stops accepting tokens, if it has no lease.
+fn token_deadline(cx: &Context) -> Option<Instant> {
+    let lapsed_at = cx.lease_lapsed_at.max(cx.node.lease().acts_until);
+    (!cx.node.lease().acts(now())).then(|| lapsed_at.max(cx.started) + TOKENS_WITHOUT_LEASE)
+}
+
+/// Tells the HTTPS server when that deadline passes, and when a new lease lifts it.
+#[derive(Default)]
+pub(crate) struct TokenDeadline {
+    has_passed: bool,
+}
+
+impl Part for TokenDeadline {
+    type Uses<'a> = (&'a Links, &'a HttpsServer);
+
+    fn handle(&mut self, cx: &mut Context, (links, https): Self::Uses<'_>, wait: &mut Wait<'_>) {
+        let has_passed = token_deadline(cx).is_some_and(|at| wait.has_passed(at));
+        if std::mem::replace(&mut self.has_passed, has_passed) != has_passed {
+            apply_access(cx, links, https);
+        }
+        wait.on(Topics::STANDING);
+    }
+}
 
 /// Derives the HTTPS policy from the database and this host's addresses, and passes it to the HTTPS
 /// server.
@@ -51,6 +81,7 @@ pub(crate) fn apply_access(cx: &Context, links: &Links, https: &HttpsServer) {
         node,
         listen,
         tokens,
+        is_outdated: token_deadline(cx).is_some_and(|at| now() >= at),
     });
 }
 

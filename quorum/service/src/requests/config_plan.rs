@@ -1,6 +1,7 @@
 //! Exports the configuration, and plans the application of a configuration file. Both work on a
 //! snapshot of the node, off the node's thread.
 
+use super::disclosure::Reader;
 use crate::base::client::Ask;
 use crate::base::{Context, clock};
 use crate::membership::networks;
@@ -15,10 +16,12 @@ use serde::Serialize;
 
 pub(crate) fn export_config(cx: &Context, ask: Ask) {
     let database = cx.node.replica().database().reader_snapshot();
+    let reader = Reader::of(&ask);
     ask.reply.answer_in_background(move || {
+        let file = Configuration::as_seen(&database, &reader.view_of(&database));
         ConfigFile::from(Fields::<ConfigFile> {
             position: database.position().to_string(),
-            file: Configuration::of(&database).to_string() + &omissions::comments(&database),
+            file: file.to_string() + &omissions::comments(&database),
         })
     });
 }

@@ -1,12 +1,12 @@
 //! Read-only requests, which this node answers immediately from its own state.
 
-use super::secrets;
+use super::disclosure::Reader;
 use crate::base::client::{Ask, not_found_error};
 use crate::base::{Context, clock};
 use crate::disks::hosting::votes::shared_disks;
 use crate::membership::networks;
 use crate::requests::pending::PendingRequests;
-use crate::requests::watches::Watches;
+use crate::requests::watches::{Watches, display_value};
 use crate::status::builder::Sources;
 use crate::status::encoder::StatusEncoder;
 use crate::status::{listing, view};
@@ -41,15 +41,13 @@ pub(crate) fn show_waiting(pending: &PendingRequests, ask: Ask) {
 
 pub(crate) fn show_status(sources: Sources<'_>, pending: &PendingRequests, ask: Ask) {
     let (cx, now) = (sources.cx, clock());
-    let (assess, sees_secrets) = (sources.assessment(now), ask.who.is_operator());
+    let (assess, reader) = (sources.assessment(now), Reader::of(&ask));
     let (node, times) = (cx.node.take_snapshot(), cx.times);
     let queued = pending.queued_conditions(cx);
     ask.reply.answer_with_json(move || {
         let (mut encoder, mut group_facts) = (StatusEncoder::new(), BTreeMap::new());
         let mut found = assess(&mut |mut group| {
-            if !sees_secrets {
-                secrets::hide_in_group(&mut group.document);
-            }
+            reader.conceal_in_group(&mut group.document);
             encoder.add(&group.document);
             if group.facts != GroupFacts::default() {
                 group_facts.insert(group.document.name, group.facts);
@@ -60,7 +58,8 @@ pub(crate) fn show_status(sources: Sources<'_>, pending: &PendingRequests, ask: 
         rest.conditions = listing::documents(&found.conditions);
         rest.profile.clone_from(&node.views().cluster.profile);
         rest.group_facts = group_facts;
-        rest.roll = (node.views().open_roll()).map(|_| crate::roll::status::document(&node, now));
+        let roll = (node.views().open_roll()).map(|_| crate::roll::status::document(&node, now));
+        rest.roll = roll.map(|roll| reader.conceal_in_roll(roll));
         rest.parents = crate::status::instances::documents(&node, now);
         let groups = node.views().groups.values();
         encoder.finish(
@@ -72,16 +71,14 @@ pub(crate) fn show_status(sources: Sources<'_>, pending: &PendingRequests, ask: 
 
 pub(crate) fn show_config(cx: &Context, ask: Ask, above: String) {
     let database = cx.node.replica().database().reader_snapshot();
-    let reader = secrets::Reader::of(&ask);
+    let reader = Reader::of(&ask);
     ask.reply.answer_in_background(move || {
         let values = database.below(&above);
         let own = database.get_key_value(&above);
         let values = values.chain(own).filter(|(key, _)| !is_history(key));
-        let mut values: BTreeMap<String, String> = values
-            .map(|(key, value)| (key.to_string(), super::watches::display_value(key, value)))
-            .collect();
-        secrets::hide(&mut values, reader);
-        values
+        let view = reader.view_of(&database);
+        let values = values.map(|(key, value)| (key.to_string(), display_value(&view, key, value)));
+        values.collect::<BTreeMap<_, _>>()
     });
 }
 

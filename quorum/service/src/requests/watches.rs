@@ -10,7 +10,7 @@
 
 pub(crate) use quorum_api::documents::Seen;
 
-use super::secrets;
+use super::disclosure::{Reader, View};
 use crate::base::Context;
 use crate::base::client::Ask;
 use crate::base::journal::time_text;
@@ -36,19 +36,19 @@ const BATCH_MAX: usize = 1000;
 /// Interval between checks that the client is still connected.
 const LIVENESS_INTERVAL: Duration = Duration::from_secs(1);
 
-fn snapshot_line(database: &Database, below: &str) -> Seen {
+fn snapshot_line(database: &Database, below: &str, view: &View<'_>) -> Seen {
     let here = database.below("").filter(|(key, _)| is_watched(key, below));
     Seen {
         position: database.position().to_string(),
         anew: true,
         set: here
-            .map(|(key, value)| (key.to_string(), display_value(key, value)))
+            .map(|(key, value)| (key.to_string(), display_value(view, key, value)))
             .collect(),
         ..Seen::default()
     }
 }
 
-fn change_line(record: &Record, below: &str) -> Seen {
+fn change_line(record: &Record, below: &str, view: &View<'_>) -> Seen {
     let transaction = record.transaction();
     let mut seen = Seen {
         position: transaction.position.to_string(),
@@ -60,7 +60,8 @@ fn change_line(record: &Record, below: &str) -> Seen {
     for effect in transaction.effects() {
         match effect {
             Effect::Set(key, value) if is_watched(key, below) => {
-                seen.set.insert(key.to_string(), display_value(key, value));
+                seen.set
+                    .insert(key.to_string(), display_value(view, key, value));
             }
             Effect::Set(..) => {}
             Effect::Delete(key) => {
@@ -76,7 +77,8 @@ fn change_line(record: &Record, below: &str) -> Seen {
 }
 
 /// Formats a value for clients. A node's fingerprint reads the same at every protocol level.
-pub(crate) fn display_value(key: &Key, value: &Value) -> String {
+pub(crate) fn display_value(view: &View<'_>, key: &Key, value: &Value) -> String {
+    let value = view.show(key, value);
     let is_fingerprint = || {
         key.below("nodes")
             .is_some_and(|rest| rest.ends_with("/fingerprint"))
@@ -102,21 +104,22 @@ fn is_at_or_below(key: &str, above: &str) -> bool {
 enum Update {
     /// A snapshot of the database.
     Snapshot(Box<Database>),
-    Change(Record),
+    /// A change, and a database that is at least as new, which has the types of the resources.
+    Change(Record, Box<Database>),
 }
 
 impl Update {
     fn position(&self) -> Position {
         match self {
             Self::Snapshot(database) => database.position(),
-            Self::Change(record) => record.position(),
+            Self::Change(record, _) => record.position(),
         }
     }
 
-    fn to_watch_line(&self, below: &str) -> Seen {
+    fn to_watch_line(&self, below: &str, reader: Reader) -> Seen {
         match self {
-            Self::Snapshot(database) => snapshot_line(database, below),
-            Self::Change(record) => change_line(record, below),
+            Self::Snapshot(database) => snapshot_line(database, below, &reader.view_of(database)),
+            Self::Change(record, database) => change_line(record, below, &reader.view_of(database)),
         }
     }
 }
@@ -142,7 +145,7 @@ pub(crate) struct Watches {
 impl Watches {
     /// Starts a watch.
     pub(crate) fn add(&mut self, ask: Ask, below: String, after: Option<Position>) {
-        let caller = secrets::Reader::of(&ask);
+        let caller = Reader::of(&ask);
         let (next, queue) = sync_channel::<Update>(QUEUE_MAX);
         let prefix = below.clone();
         let (is_blocked, resume) = (Arc::new(AtomicBool::new(false)), self.resumptions.sender());
@@ -158,11 +161,7 @@ impl Watches {
                 if is_blocked.swap(false, Ordering::SeqCst) {
                     resume.send(());
                 }
-                let mut seen = next.map(|next| next.to_watch_line(&prefix));
-                if let Ok(seen) = &mut seen {
-                    secrets::hide(&mut seen.set, caller);
-                }
-                match seen {
+                match next.map(|next| next.to_watch_line(&prefix, caller)) {
                     Ok(seen) if lines.write(&seen).is_ok() => {}
                     Err(RecvTimeoutError::Timeout) if lines.is_wanted() => {}
                     Ok(_) | Err(_) => return,
@@ -190,17 +189,16 @@ impl Watch {
         let Some(is_blocked) = self.is_blocked.upgrade() else {
             return false;
         };
+        let snapshot = || Box::new(replica.database().reader_snapshot());
         for _ in 0..BATCH_MAX {
             let next = match self
                 .after
                 .map(|after| (after, replica.watch(after, &self.below, 1)))
             {
-                None | Some((_, Watched::StartAnew)) => {
-                    Update::Snapshot(Box::new(replica.database().reader_snapshot()))
-                }
+                None | Some((_, Watched::StartAnew)) => Update::Snapshot(snapshot()),
                 Some((after, Watched::Shown { records, upto })) => match records.first() {
                     Some(record) if record.transaction().who != history::ROOT => {
-                        Update::Change(record.clone())
+                        Update::Change(record.clone(), snapshot())
                     }
                     None if upto == after => return true,
                     Some(_) | None => {
@@ -254,7 +252,9 @@ mod tests {
             request: None,
             what: TransactionPayload::Change(effects),
         });
-        let seen = super::change_line(&record.expect("it is short"), "apps/shop");
+        let database = super::Database::new();
+        let view = super::Reader::Token.view_of(&database);
+        let seen = super::change_line(&record.expect("it is short"), "apps/shop", &view);
         assert_eq!(seen.deleted, ["apps"]);
         let set: Vec<_> = seen.set.into_iter().collect();
         assert_eq!(set, [("apps/shop/colour".to_owned(), "red".to_owned())]);

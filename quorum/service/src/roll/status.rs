@@ -3,6 +3,7 @@
 use crate::base::client::Ask;
 use crate::base::conditions::{ClusterDetails, Condition};
 use crate::base::{Context, clock};
+use crate::requests::disclosure::Reader;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{RollNode, RollState, RollStatus};
 use quorum_core::node::{Node, Now};
@@ -12,7 +13,9 @@ use quorum_core::views::Views;
 
 pub(crate) fn show(cx: &Context, ask: Ask) {
     let (node, now) = (cx.node.take_snapshot(), clock());
-    ask.reply.answer_in_background(move || document(&node, now));
+    let reader = Reader::of(&ask);
+    ask.reply
+        .answer_in_background(move || reader.conceal_in_roll(document(&node, now)));
 }
 
 pub(crate) fn document(node: &Node, now: Now) -> RollStatus {

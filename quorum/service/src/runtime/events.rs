@@ -53,6 +53,7 @@ pub(super) enum Input {
 pub(super) enum Notification {
     Addresses(crate::membership::introductions::Notification),
     Copies(copies::Notification),
+    LogKey(crate::secrets::log_key::Notification),
     Secrets(crate::secrets::Notification),
     Version(crate::membership::versions::Notification),
 }
@@ -274,6 +275,7 @@ impl Service {
         match notification {
             Notification::Addresses(one) => self.links.on_addresses(&one),
             Notification::Copies(one) => self.copies.on_copy_reports(&mut self.cx, from, one),
+            Notification::LogKey(one) => self.log_key.on_message(&mut self.cx, from, one),
             Notification::Secrets(one) => self.secrets.on_message(&mut self.cx, from, one.message),
             Notification::Version(one) => self.versions.receive(from, one.report),
         }

@@ -49,6 +49,7 @@ fn reencode_notification(json: &[u8]) -> Option<Vec<u8>> {
     let encoded = match serde_json::from_slice(json).ok()? {
         Notification::Addresses(one) => serde_json::to_vec(&one),
         Notification::Copies(one) => serde_json::to_vec(&one),
+        Notification::LogKey(one) => serde_json::to_vec(&one),
         Notification::Secrets(one) => serde_json::to_vec(&one),
         Notification::Version(one) => serde_json::to_vec(&one),
     };

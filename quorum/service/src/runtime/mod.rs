@@ -63,10 +63,12 @@ use crate::probes::open_files::OpenFiles;
 use crate::probes::overdue::OverdueProbes;
 use crate::queries::check::SelfCheck;
 use crate::queries::pulse::MachineFacts;
+use crate::requests::access::TokenDeadline;
 use crate::requests::pending::PendingRequests;
 use crate::requests::watches::Watches;
 use crate::roll::hook::RollWorker;
 use crate::secrets::Secrets;
+use crate::secrets::log_key::LogKeyKeeper;
 use crate::status::alarms::AlarmDriver;
 use crate::status::alerts::Alerts;
 use crate::status::builder::Sources;
@@ -112,6 +114,8 @@ pub struct Service {
     links: Scheduled<Links>,
     invitations: Invitations,
     secrets: Scheduled<Secrets>,
+    log_key: Scheduled<LogKeyKeeper>,
+    token_deadline: Scheduled<TokenDeadline>,
     resources: Resources,
     fence_agents: Scheduled<FenceAgents>,
     guests: Scheduled<Guests>,

@@ -75,6 +75,8 @@ impl Service {
         timers.run(at, cx, &mut self.seat_sync, &|| !self.pending.is_empty());
         timers.run(at, cx, &mut self.profile, ());
         timers.run(at, cx, &mut self.stored, ());
+        timers.run(at, cx, &mut self.log_key, ());
+        timers.run(at, cx, &mut self.token_deadline, (&self.links, &self.https));
         timers.run(at, cx, &mut self.disks, ());
         timers.run(at, cx, &mut self.hosting, self.links.named_addresses());
         timers.run(at, cx, &mut self.watchdog, &self.hosting);

@@ -40,6 +40,7 @@ use crate::queries::pulse::MachineFacts;
 use crate::requests::access;
 use crate::requests::pending::PendingRequests;
 use crate::requests::watches::Watches;
+use crate::secrets::log_key::LogKeyKeeper;
 use crate::status::alerts::{AlertOrigin, Alerts};
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::process::{memory, oom};
@@ -51,6 +52,7 @@ use quorum_core::resource::Stepping;
 use quorum_net::comms::{BeatEvent, Beats, Records};
 use quorum_net::identity::Identity;
 use quorum_net::invite::Invitations;
+use quorum_net::log_keys::LogKeys;
 use quorum_net::random;
 use quorum_net::seat::{Seat, profile_of};
 use scsi::host::files::{Readers, create_dirs, open_for};
@@ -104,6 +106,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
     let hosting = Hosting::start(places, &seat, founding, &identity, database, &journal)?;
     let (inputs, inbox) = crate::base::inbox::channel();
     let inbox_tx = inputs.wrapping(Input::Common);
+    let log_keys = Arc::new(LogKeys::load(&places.state));
     let own_disk = disk::Seat {
         disk: seat.disk.clone(),
         log_bytes: seat.log_bytes.map(|(from, to)| from..to),
@@ -115,6 +118,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         chap_file: seat.chap_file.clone(),
         state_dir: places.state.clone(),
         runtime_dir: places.run.clone(),
+        keys: Arc::clone(&log_keys),
     };
     let disks = Disks::new(own_disk, founding, &seat, inbox_tx.clone())?;
     let invitations = Invitations::default();
@@ -271,6 +275,8 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             cluster.to_string(),
             inputs.wrapping(|event| Input::Secrets(Box::new(event))),
         )?),
+        log_key: timers.add(LogKeyKeeper::default()),
+        token_deadline: timers.add(access::TokenDeadline::default()),
         cx: Context {
             node,
             journal,
@@ -289,6 +295,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             unfit_for_copies: BTreeMap::new(),
             unfit_for_profile: BTreeMap::new(),
             secrets: crate::base::secrets::Holdings::load(places, &cluster.to_string()),
+            log_keys,
             seat,
             me,
             identity,

@@ -11,6 +11,7 @@
 
 mod delivery;
 mod holdings;
+pub(crate) mod log_key;
 mod proposal;
 mod store;
 
@@ -26,11 +27,12 @@ use delivery::Deliveries;
 use proposal::Proposal;
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
+use quorum_arbiter::process::threads;
 use quorum_core::ids::NodeNumber;
-use quorum_core::node::has_applied_eviction;
 use quorum_core::resource::{Spec, Unit};
 use quorum_core::secret::{Action, SecretId};
 use quorum_core::{Instant, Timed};
+use quorum_net::log_keys::LogKeys;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -86,6 +88,7 @@ pub(crate) struct Secrets {
     next_repair: Instant,
     /// The index of the value whose file was compared last.
     repair_index: usize,
+    is_evicted: bool,
 }
 
 impl Secrets {
@@ -102,6 +105,7 @@ impl Secrets {
             deliveries: Deliveries::open(places),
             next_repair: Instant::ZERO,
             repair_index: 0,
+            is_evicted: false,
         })
     }
 
@@ -227,10 +231,12 @@ impl Part for Secrets {
 
     fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
         let at = now();
-        // Being refused by a peer is no reason to delete: that peer's replica may be stale, and
-        // this node may have the only copy.
-        let is_evicted = has_applied_eviction(&cx.node);
-        if is_evicted {
+        let was_evicted = std::mem::replace(&mut self.is_evicted, cx.is_eviction_confirmed());
+        if self.is_evicted {
+            if !was_evicted {
+                let state = cx.places.state.clone();
+                let _detached = threads::spawn("log-key", move || drop(LogKeys::erase(&state)));
+            }
             cx.secrets.exchange = Default::default();
             for id in std::mem::take(&mut cx.secrets.values).into_keys() {
                 self.store.delete(id);

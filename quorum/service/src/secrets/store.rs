@@ -9,6 +9,7 @@ use crate::base::secrets::SecretValue;
 use quorum_arbiter::host::node_files::Places;
 use quorum_core::secret::{SecretId, VALUE_BYTES_MAX};
 use quorum_net::files;
+use quorum_net::log_keys::LogKeys;
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
@@ -115,6 +116,7 @@ pub(super) fn load(places: &Places, cluster: &str) -> BTreeMap<SecretId, SecretV
 /// Deletes every secret from a machine that forgets its cluster.
 pub(crate) fn erase(places: &Places) -> io::Result<()> {
     own_files(places).try_for_each(|(_, path)| fs::remove_file(path))?;
+    LogKeys::erase(&places.state)?;
     ignore_missing(fs::remove_dir_all(places.delivered_secrets()))
 }
 

@@ -10,6 +10,7 @@ use super::write_faults::{Affected, WriteFault};
 use qlog::{Claim, Cluster, Entry, Fencing, Format, Lsn, Owner, Proof, Replay, Storage};
 use quorum_core::arbitration::ParkedMark;
 use quorum_core::database::{Database, Transaction};
+use quorum_core::disks::encryption::NoKeys;
 use quorum_core::disks::manager::{LogClaim, LogJob, LogState, LogUpdate, Replayed, TermLog};
 use quorum_core::disks::{damage_in, restore};
 use quorum_core::update::Record;
@@ -282,7 +283,8 @@ impl RegionHandle {
         let mut opened = qlog::open(self.clone(), &mut read).map(|log| (log, read.0));
         let (found, mut transactions) = (damage_in(&opened), read.1);
         if let Some(what) = &found {
-            let Some(restored) = restore(self.clone(), &wanted, replica).transpose() else {
+            let Some(restored) = restore(self.clone(), &wanted, replica, &NoKeys).transpose()
+            else {
                 *damage = Some(LogUpdate::Unrecoverable(what.clone()));
                 return Err(format!("the log is damaged ({what})"));
             };
@@ -303,7 +305,7 @@ impl RegionHandle {
         };
         let log = recovered.claim(claim).map_err(|why| why.to_string())?;
         let is_of_a_set = wanted.is_of_a_set;
-        let (log, opened) = TermLog::begin(log, replayed, wanted)?;
+        let (log, opened) = TermLog::begin(log, replayed, wanted, Arc::new(NoKeys))?;
         *damage = found.map(LogUpdate::Repaired);
         self.lock().make_writes_durable();
         let open = OpenLog {
@@ -339,7 +341,7 @@ impl RegionHandle {
             || {
                 let mut replayed = Replayed::default();
                 let read = qlog::open(self.clone(), &mut replayed).ok()?;
-                replayed.into_log_state(&read)
+                replayed.into_log_state(&read, &NoKeys)
             },
         )
     }

@@ -295,7 +295,7 @@ impl World {
             .filter(|one| access == WriteAccess::Granted && !one.writer.is_busy)?;
         let age = now.saturating_since(one.writer.claimed_at);
         let is_due =
-            |open: &mut OpenLog| open.log.wants_seal() || open.log.verification_due() <= age;
+            |open: &mut OpenLog| open.log.wants_seal() || open.log.maintenance_due() <= age;
         let mut open = one.writer.open.take_if(is_due)?;
         let region = self.log_for_writer(number, slot, link);
         let mut update = Vec::from_iter(open.log.seal());

@@ -51,6 +51,7 @@ pub struct Server<S> {
     streams: BTreeMap<ConnectionId, TcpStream>,
     start: Instant,
     buffer: Box<[u8]>,
+    admits: fn(&TcpStream) -> bool,
 }
 
 impl<S: Store> Server<S> {
@@ -81,6 +82,7 @@ impl<S: Store> Server<S> {
             streams: BTreeMap::new(),
             start: Instant::now(),
             buffer: vec![0; READ_BUFFER_BYTES].into_boxed_slice(),
+            admits: |_| true,
         })
     }
 
@@ -89,6 +91,13 @@ impl<S: Store> Server<S> {
     pub fn with_quirks(mut self, quirks: &[Quirk]) -> Self {
         let first = self.addresses.first().map(SocketAddr::to_string);
         self.target.set_quirks(quirks, first.unwrap_or_default());
+        self
+    }
+
+    /// Closes each new connection that `admits` refuses, before anything is read from it.
+    #[must_use]
+    pub const fn admitting(mut self, admits: fn(&TcpStream) -> bool) -> Self {
+        self.admits = admits;
         self
     }
 
@@ -174,6 +183,9 @@ impl<S: Store> Server<S> {
             let Ok((stream, _)) = self.listeners[listener].accept() else {
                 return;
             };
+            if !(self.admits)(&stream) {
+                continue;
+            }
             let ready = stream
                 .set_nonblocking(true)
                 .and_then(|()| stream.set_nodelay(true))

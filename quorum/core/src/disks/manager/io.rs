@@ -195,6 +195,8 @@ pub enum LogUpdate {
     /// The log cannot be claimed, because this damage may hide records that the node lacks.
     /// [`Self::Ended`] follows.
     Unrecoverable(String),
+    /// The log cannot be claimed, because the node lacks its key. [`Self::Ended`] follows.
+    LacksKey,
 }
 
 /// An arbiter's information about the disk that it holds.

@@ -41,10 +41,16 @@ impl LogHealth {
             self.damage = Some(LogFault::Damaged(what.clone()));
             self.found_at.get_or_insert(cx.at());
         } else if let LogUpdate::Unrecoverable(what) = update {
-            (self.damage, self.found_at) = (Some(LogFault::Unrecoverable(what.clone())), None);
-            if cx.at() >= self.next_remedy_at && cx.node.request_newer_replicas() {
-                self.back_off(cx.at());
-            }
+            self.on_refused_claim(cx, LogFault::Unrecoverable(what.clone()));
+        } else if *update == LogUpdate::LacksKey {
+            self.on_refused_claim(cx, LogFault::LacksKey);
+        }
+    }
+
+    fn on_refused_claim(&mut self, cx: &mut Context<'_>, fault: LogFault) {
+        (self.damage, self.found_at) = (Some(fault), None);
+        if cx.at() >= self.next_remedy_at && cx.node.request_newer_replicas() {
+            self.back_off(cx.at());
         }
     }
 
@@ -65,7 +71,7 @@ impl LogHealth {
     }
 
     fn reset(&mut self, cx: &mut Context<'_>) {
-        if let Some(LogFault::Unrecoverable(_)) = std::mem::take(self).damage {
+        if let Some(LogFault::Unrecoverable(_) | LogFault::LacksKey) = std::mem::take(self).damage {
             cx.node.forget_refused_claims();
         }
     }

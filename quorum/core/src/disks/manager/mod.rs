@@ -24,6 +24,7 @@ mod guards;
 mod io;
 mod last_set;
 mod log_health;
+mod plain_copies;
 pub(super) mod restoration;
 mod several;
 mod single;
@@ -40,6 +41,7 @@ pub use io::{
     Slot, SlotEvent,
 };
 pub use last_set::LastSet;
+pub use plain_copies::SharedKeys;
 pub use term_log::{Replayed, TermLog};
 
 use super::LogFault;

@@ -16,6 +16,7 @@
 use super::io::LogClaim;
 use super::term_log::{CLAIMED_EPOCH_OBJECT, Replayed, parse_claimed_epoch};
 use crate::database::{Database, Transaction, TransactionPayload};
+use crate::disks::encryption::{Keys, encrypt};
 use crate::ids::Epoch;
 use qlog::maintenance::{Replacement, SurveyedEnd, is_damage, survey};
 use qlog::{Entry, Lsn, Note, OpenError, Recovered, Replay, Storage};
@@ -56,6 +57,7 @@ pub fn restore<S: Storage>(
     storage: S,
     claim: &LogClaim,
     replica: &Database,
+    keys: &dyn Keys,
 ) -> Result<Option<(Recovered<S>, Replayed)>, OpenError> {
     let mut splice = Splice {
         replica,
@@ -84,7 +86,7 @@ pub fn restore<S: Storage>(
     };
     let object = (CLAIMED_EPOCH_OBJECT.into(), claimed.0.to_be_bytes().into());
     let log = log.replace_with(Replacement {
-        checkpoint: database.to_bytes(),
+        checkpoint: encrypt(&database, keys).to_bytes(),
         objects: Vec::from_iter((claimed > Epoch(0)).then_some(object)),
     });
     let replayed = Replayed::from_remote_replay(&log, database);

@@ -408,7 +408,8 @@ impl SingleDisk {
             | LogUpdate::Verified
             | LogUpdate::Damaged(_)
             | LogUpdate::Repaired(_)
-            | LogUpdate::Unrecoverable(_) => {}
+            | LogUpdate::Unrecoverable(_)
+            | LogUpdate::LacksKey => {}
         }
     }
 

@@ -5,10 +5,12 @@
 //! error the handle accepts no more jobs.
 
 use super::io::{LogClaim, LogJob, LogState, LogUpdate};
+use super::plain_copies::{PlainCopies, SharedKeys};
 use super::term_log_index::TermLogIndex;
 use crate::database::{Database, Transaction};
+use crate::disks::encryption::{self, Keys, MissingKey};
 use crate::ids::{Epoch, Position};
-use crate::update::Record;
+use crate::update::{Bytes, Record};
 use qlog::maintenance::{Damage, Part, Verdict, Verifier, is_mostly_records, repair};
 use qlog::{Entry, Log, Lsn, OpenError, Recovered, Replay, Storage, WriteError};
 use std::collections::VecDeque;
@@ -44,6 +46,14 @@ impl Replayed {
         }
     }
 
+    /// Decrypts the database, which a claim needs.
+    ///
+    /// # Errors
+    /// Fails without a change if a value needs another key.
+    pub fn decrypt(&mut self, keys: &dyn Keys) -> Result<(), MissingKey> {
+        encryption::decrypt(&mut self.database, keys)
+    }
+
     /// Takes the views of unchanged objects from the node's replica. Otherwise the node's thread
     /// would read every group again for each log.
     pub fn reuse_views_of(&mut self, replica: &Database) {
@@ -57,8 +67,13 @@ impl Replayed {
     }
 
     /// Returns the contents of a log that was read without a claim, or `None` if the log is
-    /// damaged.
-    pub fn into_log_state<S: Storage>(self, log: &Recovered<S>) -> Option<LogState> {
+    /// damaged or needs another key.
+    pub fn into_log_state<S: Storage>(
+        mut self,
+        log: &Recovered<S>,
+        keys: &dyn Keys,
+    ) -> Option<LogState> {
+        self.decrypt(keys).ok()?;
         let claimed = parse_claimed_epoch(log.object(CLAIMED_EPOCH_OBJECT)).ok()?;
         self.error.is_none().then(|| LogState {
             database: Box::new(self.database),
@@ -117,6 +132,10 @@ impl Replay for Replayed {
     }
 }
 
+fn decode(checkpoint: &Bytes) -> Result<Database, String> {
+    Database::from_bytes(&checkpoint.0).map_err(|why| format!("a checkpoint is invalid: {why}"))
+}
+
 pub(super) fn parse_claimed_epoch(
     object: Result<Option<Vec<u8>>, OpenError>,
 ) -> Result<Epoch, String> {
@@ -148,11 +167,12 @@ pub struct TermLog<S> {
     verifier: Verifier,
     /// The damage that awaits a repair.
     damage: Option<Damage>,
+    plain: PlainCopies,
 }
 
 impl<S: Storage> TermLog<S> {
     /// Opens a log that was just claimed. If `claim` carries initial state that the log lacks,
-    /// writes that state first.
+    /// writes that state first. `read` must be [decrypted](Replayed::decrypt).
     ///
     /// # Errors
     /// Returns the reason why the log cannot be used, for [`LogUpdate::Ended`].
@@ -160,15 +180,18 @@ impl<S: Storage> TermLog<S> {
         log: Log<S>,
         read: Replayed,
         claim: LogClaim,
+        keys: SharedKeys,
     ) -> Result<(Self, LogUpdate), String> {
         if let Some(error) = read.error {
             return Err(format!("the log is intact, but {error}"));
         }
         let mut database = Box::new(read.database);
+        let mut plain = PlainCopies::new(&log, (&database, read.last), keys);
         let brought = claim.brought.filter(|_| !claim.is_of_a_set);
         if let Some(brought) = brought.filter(|one| one.is_missing_in(&database)) {
-            let stored = log.checkpoint_large(read.last, &brought.database.to_bytes());
+            let stored = plain.store_checkpoint(&log, (&brought.database, read.last), read.last);
             stored.map_err(|why| why.to_string())?;
+            plain.on_replaced(&brought.database);
             database = brought.database;
         }
         let claimed = if claim.is_of_a_set {
@@ -186,6 +209,7 @@ impl<S: Storage> TermLog<S> {
             claimed,
             verifier: Verifier::new(&log),
             damage: None,
+            plain,
             log,
             written,
             last: read.last,
@@ -199,10 +223,12 @@ impl<S: Storage> TermLog<S> {
     /// Returns the event that a driver should report just before [`LogUpdate::Opened`].
     pub fn take_recent(&mut self) -> Option<LogUpdate> {
         let recent = self.recent.take()?;
-        let records = recent
-            .iter()
-            .filter_map(|bytes| Record::from_bytes(bytes).ok());
-        Some(LogUpdate::Recent(records.collect()))
+        // A record under a lost key must not leave a gap among them.
+        let newest = recent.iter().rev();
+        let newest = newest.map_while(|bytes| encryption::decrypt_record(bytes, &*self.plain.keys));
+        let mut records = Vec::from_iter(newest);
+        records.reverse();
+        Some(LogUpdate::Recent(records))
     }
 
     /// Returns whether the handle accepts no more jobs, in which case the driver drops it.
@@ -233,19 +259,22 @@ impl<S: Storage> TermLog<S> {
     pub fn perform(&mut self, job: LogJob, is_settled: bool) -> Vec<LogUpdate> {
         let result = match job {
             LogJob::Append(records) => return self.append(&records),
-            LogJob::Checkpoint(upto, database) => self.checkpoint(upto, &database.0),
+            LogJob::Checkpoint(upto, bytes) => {
+                decode(&bytes).and_then(|database| self.checkpoint(upto, &database))
+            }
             LogJob::CheckpointReplica(replica) if replica.is_sound() => {
-                self.checkpoint(replica.position(), &replica.to_bytes())
+                self.checkpoint(replica.position(), &replica)
             }
             LogJob::Repair(replica) if replica.is_sound() => match self.damage.take() {
                 Some(damage) => self.repair(&damage, &replica),
                 None => return Vec::new(),
             },
             LogJob::CheckpointReplica(_) | LogJob::Repair(_) => Ok(LogUpdate::CorruptReplica),
-            LogJob::Replace(upto, database) => {
+            LogJob::Replace(upto, bytes) => decode(&bytes).and_then(|database| {
                 self.written = TermLogIndex::new((upto, self.last), None);
-                self.store_checkpoint(self.last, upto, &database.0)
-            }
+                self.plain.on_replaced(&database);
+                self.store_checkpoint(self.last, upto, &database)
+            }),
             LogJob::ClaimEpoch(epoch) => {
                 self.claimed = epoch;
                 let stored = self.store_claimed_epoch();
@@ -276,9 +305,18 @@ impl<S: Storage> TermLog<S> {
         vec![result.unwrap_or_else(|why| self.end(why))]
     }
 
-    /// Returns when [`verify`] is due, counted from the claim.
-    pub const fn verification_due(&self) -> Duration {
-        self.verifier.due()
+    /// Returns when [`Self::verify`] or [`Self::erase_plain_copies`] is due, counted from the claim.
+    pub fn maintenance_due(&self) -> Duration {
+        let verification = self.verifier.due();
+        (self.plain.due(self.last)).map_or(verification, |due| due.min(verification))
+    }
+
+    /// Takes the next step towards a log without plain passwords and files, if one is due.
+    pub fn erase_plain_copies(&mut self, clock: impl Fn() -> Duration) -> Option<LogUpdate> {
+        match self.plain.step(&self.log, self.last, clock) {
+            Ok(wants_checkpoint) => wants_checkpoint.then_some(LogUpdate::WantsCheckpoint),
+            Err(why) => Some(self.end(why.to_string())),
+        }
     }
 
     /// Reads back the next piece of the log, if one is due. `clock` returns the time since the
@@ -304,7 +342,9 @@ impl<S: Storage> TermLog<S> {
     }
 
     fn repair(&mut self, damage: &Damage, replica: &Database) -> Result<LogUpdate, String> {
-        let (lsn, state) = (self.lsn_of(replica.position())?, replica.to_bytes());
+        let lsn = self.lsn_of(replica.position())?;
+        let state = self.plain.encode_checkpoint(&self.log, replica, self.last);
+        let state = state.map_err(|why| why.to_string())?;
         repair(&self.log, damage, Some((lsn, &state))).map_err(|why| why.to_string())?;
         self.verifier.restart();
         match &damage.part {
@@ -330,18 +370,18 @@ impl<S: Storage> TermLog<S> {
         lsn.ok_or_else(|| format!("the log has no record at {position}"))
     }
 
-    fn checkpoint(&mut self, upto: Position, database: &[u8]) -> Result<LogUpdate, String> {
+    fn checkpoint(&mut self, upto: Position, database: &Database) -> Result<LogUpdate, String> {
         let lsn = self.lsn_of(upto)?;
         self.store_checkpoint(lsn, upto, database)
     }
 
     fn store_checkpoint(
-        &self,
+        &mut self,
         lsn: Lsn,
         upto: Position,
-        database: &[u8],
+        database: &Database,
     ) -> Result<LogUpdate, String> {
-        let stored = self.log.checkpoint_large(lsn, database);
+        let stored = (self.plain).store_checkpoint(&self.log, (database, lsn), self.last);
         stored.map_err(|why| why.to_string())?;
         Ok(LogUpdate::Checkpointed(upto))
     }
@@ -354,7 +394,8 @@ impl<S: Storage> TermLog<S> {
             if !self.written.may_append(transaction) {
                 continue;
             }
-            match self.log.append(record.bytes()) {
+            let bytes = self.plain.encode_record(&self.log, record, self.last);
+            match bytes.and_then(|bytes| self.log.append(&bytes)) {
                 Ok(ticket) => {
                     self.written.appended(transaction, ticket.lsn);
                     self.last = ticket.lsn;

@@ -3,6 +3,7 @@
 use crate::kinds::host_facts::{HostFacts, Prerequisite, RestoreStage, ShutdownStage};
 use crate::kinds::type_info::{Hooks, ResourceTypeInfo, optional_parameter, required_parameter};
 use quorum_core::kinds::ADDRESS;
+use quorum_core::views::Content::Harmless;
 
 pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
     name: ADDRESS.name,
@@ -20,10 +21,12 @@ pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
     parameters: &[
         required_parameter(
             "address",
+            Harmless,
             "the address and prefix length, such as 10.0.0.50/24",
         ),
         optional_parameter(
             "interface",
+            Harmless,
             "the network interface; by default the one on the same subnet",
         ),
     ],

@@ -5,6 +5,7 @@ use crate::kinds::host_facts::{
 };
 use crate::kinds::type_info::{Hooks, ResourceTypeInfo, optional_parameter, required_parameter};
 use quorum_core::kinds::FILESYSTEM;
+use quorum_core::views::Content::{Harmless, Location, Secret};
 
 pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
     name: FILESYSTEM.name,
@@ -22,16 +23,19 @@ pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
     parameters: &[
         required_parameter(
             "disk",
+            Location,
             "the disk or partition, by a name that is valid on every node: /dev/disk/by-id/…",
         ),
-        required_parameter("at", "the mount point"),
+        required_parameter("at", Harmless, "the mount point"),
         optional_parameter(
             "format",
+            Harmless,
             "the file system to create if the disk is empty: ext4, xfs, btrfs or ntfs",
         ),
-        optional_parameter("options", "mount options, such as noatime"),
+        optional_parameter("options", Secret, "mount options, such as noatime"),
         optional_parameter(
             "fence",
+            Harmless,
             "further disks to reserve besides those below `disk`, or `none` to reserve none",
         ),
     ],

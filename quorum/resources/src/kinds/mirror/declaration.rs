@@ -4,6 +4,7 @@ use crate::kinds::Trouble;
 use crate::kinds::host_facts::{HostFacts, Prerequisite, RestoreStage, ShutdownStage};
 use crate::kinds::type_info::{Hooks, ResourceTypeInfo, optional_parameter, required_parameter};
 use quorum_core::kinds::MIRROR;
+use quorum_core::views::Content::Harmless;
 use std::collections::BTreeMap;
 
 pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
@@ -22,20 +23,32 @@ pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
     parameters: &[
         required_parameter(
             "volume",
+            Harmless,
             "the block device on both nodes, such as /dev/vg0/db",
         ),
-        required_parameter("minor", "the device's minor number: 100 for /dev/drbd100"),
-        optional_parameter("port", "its TCP port; by default 7700 plus the minor"),
+        required_parameter(
+            "minor",
+            Harmless,
+            "the device's minor number: 100 for /dev/drbd100",
+        ),
+        optional_parameter(
+            "port",
+            Harmless,
+            "its TCP port; by default 7700 plus the minor",
+        ),
         optional_parameter(
             "network",
+            Harmless,
             "the cluster network for replication, such as 10.1.0.0/24",
         ),
         optional_parameter(
             "resource",
+            Harmless,
             "the name of an existing DRBD resource to take over",
         ),
         optional_parameter(
             "from",
+            Harmless,
             "when reusing the volumes of an earlier mirror, the node whose data to keep",
         ),
     ],

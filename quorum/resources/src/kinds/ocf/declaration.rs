@@ -5,6 +5,7 @@ use crate::kinds::host_facts::{
 };
 use crate::kinds::type_info::{Hooks, ResourceTypeInfo, optional_parameter};
 use quorum_core::kinds::OCF;
+use quorum_core::views::Content::Harmless;
 
 pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
     name: OCF.name,
@@ -22,15 +23,22 @@ pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
     parameters: &[
         optional_parameter(
             "promotable",
+            Harmless,
             "if `true`, promote the resource after starting it",
         ),
         optional_parameter(
             "standbys",
+            Harmless,
             "if `yes`, also run an unpromoted instance on the group's other nodes",
         ),
-        optional_parameter("check-level", "the depth of thorough checks, such as 10"),
+        optional_parameter(
+            "check-level",
+            Harmless,
+            "the depth of thorough checks, such as 10",
+        ),
         optional_parameter(
             "start-timeout",
+            Harmless,
             "the time limit for start; likewise for stop, monitor, promote and demote",
         ),
     ],

@@ -3,6 +3,7 @@
 use crate::kinds::host_facts::{HostFacts, Prerequisite, RestoreStage, ShutdownStage};
 use crate::kinds::type_info::{Hooks, ResourceTypeInfo, optional_parameter, required_parameter};
 use quorum_core::kinds::PROBE;
+use quorum_core::views::Content::Harmless;
 
 pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
     name: PROBE.name,
@@ -18,9 +19,10 @@ pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
     },
     what: "a TCP port that answers only where the group runs, for the health checks of a load balancer",
     parameters: &[
-        required_parameter("port", "the port, such as 61000"),
+        required_parameter("port", Harmless, "the port, such as 61000"),
         optional_parameter(
             "address",
+            Harmless,
             "the address to listen on; by default all addresses",
         ),
     ],

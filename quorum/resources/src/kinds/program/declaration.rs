@@ -7,6 +7,7 @@ use crate::kinds::rehearsal::Rehearsal;
 use crate::kinds::type_info::{Hooks, ResourceTypeInfo, optional_parameter, required_parameter};
 use crate::kinds::{Outcome, command};
 use quorum_core::kinds::PROGRAM;
+use quorum_core::views::Content::{Command, Harmless};
 
 pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
     name: PROGRAM.name,
@@ -27,10 +28,12 @@ pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
     parameters: &[
         required_parameter(
             "command",
+            Command,
             "the program's absolute path and initial arguments",
         ),
         optional_parameter(
             "standbys",
+            Harmless,
             "yes: each node of its group keeps a copy of its data",
         ),
     ],

@@ -5,6 +5,7 @@ use crate::kinds::host_facts::{
 };
 use crate::kinds::type_info::{Hooks, ResourceTypeInfo, optional_parameter, required_parameter};
 use quorum_core::kinds::{TIMER, UNIT};
+use quorum_core::views::Content::Harmless;
 
 pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
     name: UNIT.name,
@@ -21,6 +22,7 @@ pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
     what: "a systemd service",
     parameters: &[required_parameter(
         "unit",
+        Harmless,
         "its name, such as nginx or postgresql@sales",
     )],
     new: Some(super::new),
@@ -44,9 +46,10 @@ pub(in crate::kinds) const TIMER_DECLARATION: ResourceTypeInfo = ResourceTypeInf
     },
     what: "a systemd timer, with the service that it starts",
     parameters: &[
-        required_parameter("unit", "its name, such as report.timer"),
+        required_parameter("unit", Harmless, "its name, such as report.timer"),
         optional_parameter(
             "service",
+            Harmless,
             "the service in its Unit=, if that has another name",
         ),
     ],

@@ -43,6 +43,7 @@ mod systemd;
 mod timer;
 mod watch;
 
+pub(super) use name::runs_as;
 pub(crate) use name::service_processes;
 
 pub use adopt::detect_delegation;

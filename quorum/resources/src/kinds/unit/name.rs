@@ -2,7 +2,10 @@
 
 use super::super::Trouble;
 use quorum_arbiter::keeper::Cgroup;
+use quorum_core::kinds::TypeFacts;
+use quorum_core::views::Resource;
 use std::fs::read_dir;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The longest name that systemd takes.
@@ -116,6 +119,21 @@ pub(crate) fn service_processes(place: &crate::kinds::Place) -> Vec<nix::unistd:
     let typed = place.parameters.get("unit");
     let service = typed.and_then(|typed| cgroup(&full_service_name(typed).ok()?));
     service.map_or_else(Vec::new, |service| service.processes())
+}
+
+/// Returns whether a process of the resource's service has this effective user ID.
+pub(in crate::kinds) fn runs_as(resource: &Resource, uid: u32) -> bool {
+    let (facts, parameters) = (TypeFacts::of(&resource.kind), &resource.parameters);
+    let service = if facts.is_timer() {
+        super::TimerUnits::of(parameters).ok().map(|it| it.service)
+    } else {
+        let typed = parameters.get("unit").filter(|_| facts.is_systemd_unit());
+        typed.and_then(|typed| full_service_name(typed.trim()).ok())
+    };
+    let processes = service.and_then(|name| Some(cgroup(&name)?.processes()));
+    processes.into_iter().flatten().any(|pid| {
+        std::fs::metadata(format!("/proc/{pid}")).is_ok_and(|process| process.uid() == uid)
+    })
 }
 
 /// Returns the path at which to create a service's cgroup. systemd removes the cgroup of a service

@@ -5,6 +5,7 @@ use crate::kinds::host_facts::{
 };
 use crate::kinds::type_info::{Hooks, ResourceTypeInfo, optional_parameter, required_parameter};
 use quorum_core::data_disks::VOLUME_GROUP;
+use quorum_core::views::Content::Harmless;
 
 pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
     name: VOLUME_GROUP.name,
@@ -20,9 +21,10 @@ pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
     },
     what: "an LVM volume group on shared disks, active on one node at a time",
     parameters: &[
-        required_parameter("name", "the volume group's name"),
+        required_parameter("name", Harmless, "the volume group's name"),
         optional_parameter(
             "uuid",
+            Harmless,
             "its UUID; another volume group of that name is then refused",
         ),
     ],

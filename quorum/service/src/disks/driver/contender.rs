@@ -674,12 +674,19 @@ fn read_log_state(seat: &Seat, lun: &Lun, replica: &Database) -> Option<LogState
 fn inspect_log(seat: &Seat, lun: &Lun, replica: &Database) -> SlotEvent {
     let name = seat.log_name();
     let is_ours = |found: &Cluster| ExpectedCluster::from(name.as_str()).check(found).is_ok();
-    let opened = open_log(lun, lun.reader(), ReadPurpose::Inspect, replica);
+    let opened = open_log(
+        lun,
+        lun.reader(),
+        ReadPurpose::Inspect,
+        (replica, &*seat.keys),
+    );
     if damage_in(&opened).is_some()
         && qlog::peek(&lun.reader()).is_ok_and(|root| is_ours(&root.cluster))
     {
         return SlotEvent::SeenDamaged;
     }
     let opened = opened.ok().filter(|(found, _)| is_ours(found.cluster()));
-    SlotEvent::Seen(opened.and_then(|(found, replayed)| replayed.into_log_state(&found)))
+    SlotEvent::Seen(
+        opened.and_then(|(found, replayed)| replayed.into_log_state(&found, &*seat.keys)),
+    )
 }

@@ -24,7 +24,9 @@ pub(crate) use contender::ChangeTimer;
 pub use contender::Contender;
 pub(crate) use contender::{check_disk_responds, create_log, open_disk, read_identity};
 pub use quorum_core::disks::manager::{Ended, InitialState};
+use quorum_net::log_keys::LogKeys;
 pub(crate) use rehearsal::measure_disk_times;
+use std::sync::Arc;
 pub use writer::{Claim, Writer};
 
 use quorum_core::arbitration::{Mode, NodeNumber, log_name_with_id};
@@ -56,6 +58,8 @@ pub struct Seat {
     pub state_dir: PathBuf,
     /// The directory of the nexus locks.
     pub runtime_dir: PathBuf,
+    /// The keys for the passwords and files in the log.
+    pub keys: Arc<LogKeys>,
 }
 
 impl Seat {

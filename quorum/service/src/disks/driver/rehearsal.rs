@@ -6,6 +6,7 @@ use super::contender::open;
 use qlog::Storage;
 use quorum_core::database::Database;
 use quorum_core::disks::damage_in;
+use quorum_core::disks::encryption::Keys;
 use quorum_net::hosted::{ReadPurpose, open_log};
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
@@ -45,7 +46,8 @@ pub(crate) fn measure_disk_times(seat: Seat, copy: Database, until: Instant) -> 
         report.send(samples.into_iter().min()?).ok()?;
         lun.pace_for(seat.times.command_bound);
         let began = Instant::now();
-        let read = || damage_in(&open_log(&lun, lun.reader(), ReadPurpose::Inspect, &copy));
+        let own = (&copy, &*seat.keys as &dyn Keys);
+        let read = || damage_in(&open_log(&lun, lun.reader(), ReadPurpose::Inspect, own));
         let first = read();
         report.send(began.elapsed()).ok()?;
         // A log that is being written can look damaged, but not twice in the same place.

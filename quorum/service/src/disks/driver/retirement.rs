@@ -14,6 +14,7 @@ use quorum_arbiter::log::{ExpectedCluster, LogError, claim_opened};
 use quorum_arbiter::lun::Lun;
 use quorum_arbiter::setup::OPEN_TIMEOUT;
 use quorum_core::database::Database;
+use quorum_core::disks::encryption::NoKeys;
 use quorum_core::disks::manager::{ArbiterOrder, SlotEvent};
 use quorum_core::disks::recovery::predates;
 use quorum_core::ids::DiskSince;
@@ -94,7 +95,12 @@ impl Retirement {
         lun: &Lun,
         storage: S,
     ) -> Result<Option<Recovered<S>>, OpenError> {
-        let (log, replayed) = open_log(lun, storage, ReadPurpose::Claim, &Database::new())?;
+        let (log, replayed) = open_log(
+            lun,
+            storage,
+            ReadPurpose::Claim,
+            (&Database::new(), &NoKeys),
+        )?;
         let is_outdated = log.cluster().name == self.seat.log_name()
             && replayed
                 .database()

@@ -1,20 +1,22 @@
 //! Writes the current term's log on a dedicated thread. Records queued during one write are batched
 //! into the next. Between writes, the same thread reads the log back.
 
-use super::InitialState;
+use super::{InitialState, Seat};
 use qlog::{Cluster, Format, OpenError, Storage};
 use quorum_arbiter::arbiter::{Ownership, Stage};
 use quorum_arbiter::log::{Claimed, ExpectedCluster, LogError};
 use quorum_arbiter::lun::{Lun, LunStorage};
 use quorum_arbiter::read_back::confirm_owner;
 use quorum_core::database::Database;
-use quorum_core::disks::manager::{LogClaim, LogJob, LogUpdate, Replayed, TermLog};
+use quorum_core::disks::manager::{LogClaim, LogJob, LogUpdate, Replayed, SharedKeys, TermLog};
 use quorum_core::disks::{damage_in, restore};
 use quorum_core::ids::Position;
 use quorum_core::times::Times;
 use quorum_core::update::{Bytes, Record};
 use quorum_net::hosted::{ReadPurpose, open_log};
+use quorum_net::log_keys::LogKeys;
 use std::io;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
@@ -67,17 +69,17 @@ impl std::fmt::Debug for WriterOrder {
 impl Writer {
     /// Like `start`, for a disk that the quorum disk manager controls.
     pub(crate) fn for_slot(
-        log_name: String,
+        seat: &Seat,
         times: Times,
-        node: u8,
         rival: RivalReport,
         report: ReportCallback,
     ) -> io::Result<Self> {
         let (orders, inbox) = channel();
         let work = Worker {
-            log_name,
+            log_name: seat.log_name(),
             times,
-            node,
+            node: seat.node.0,
+            keys: Arc::<LogKeys>::clone(&seat.keys),
             report,
             ticket: 0,
             open: None,
@@ -145,12 +147,13 @@ impl Writer {
 
 /// Set once another node has claimed the log of a disk that this node held. The node then stops
 /// contending for that disk, because both would otherwise take turns as the owner.
-pub(crate) type RivalReport = std::sync::Arc<std::sync::OnceLock<String>>;
+pub(crate) type RivalReport = Arc<std::sync::OnceLock<String>>;
 
 struct Worker {
     log_name: String,
     times: Times,
     node: u8,
+    keys: SharedKeys,
     report: ReportCallback,
     /// The ticket of the latest claim.
     ticket: u64,
@@ -202,13 +205,17 @@ impl Worker {
                     .verify(open.lun.is_hosted(), || open.since.elapsed());
                 self.report_updates(update);
             }
+            if let Some(open) = &mut self.open {
+                let update = open.log.erase_plain_copies(|| open.since.elapsed());
+                self.report_updates(update);
+            }
             let Some(OpenLog { log, since, .. }) = &mut self.open else {
                 return inbox.recv().ok();
             };
             let idle = if log.wants_seal() {
                 SEAL_DELAY
             } else {
-                log.verification_due().saturating_sub(since.elapsed())
+                log.maintenance_due().saturating_sub(since.elapsed())
             };
             match inbox.recv_timeout(idle) {
                 Ok(order) => return Some(order),
@@ -238,7 +245,7 @@ impl Worker {
                 lun,
                 lun.owned_by(right.clone()),
                 ReadPurpose::Claim,
-                replica,
+                (replica, &*self.keys),
             );
             // A shared disk without any trace of a log may have been put to another use.
             let has_no_root = matches!(opened, Err(OpenError::NoSuperblock { .. }))
@@ -247,7 +254,7 @@ impl Worker {
             if let Some(what) = &damage {
                 let storage = lun.owned_by(right.clone());
                 let restored = if !has_no_root {
-                    restore(storage, &claim, replica)?
+                    restore(storage, &claim, replica, &*self.keys)?
                 } else if claim.is_of_a_set && claim.brought.is_some() {
                     confirm_owner(&right, Some(lun))?;
                     self.create_empty_log(&storage)?;
@@ -262,6 +269,12 @@ impl Worker {
                 };
                 confirm_owner(&right, Some(lun))?;
                 opened = Ok(restored);
+            }
+            if let Ok((_, log)) = &mut opened
+                && let Err(why) = log.decrypt(&*self.keys)
+            {
+                (self.report)(self.ticket, LogUpdate::LacksKey);
+                return Err(LogError::Storage(io::Error::other(why)));
             }
             failure = Some(match &opened {
                 Ok((_, log)) => LogUpdate::ClaimFailed {
@@ -292,7 +305,7 @@ impl Worker {
             return Err(refusal);
         }
         let Claimed { log, replay, .. } = claimed.map_err(|why| why.to_string())?;
-        let (mut log, opened) = TermLog::begin(log, replay, claim)?;
+        let (mut log, opened) = TermLog::begin(log, replay, claim, Arc::clone(&self.keys))?;
         self.report_updates(log.take_recent());
         self.report_updates(damage.map(LogUpdate::Repaired));
         self.open = Some(OpenLog {

@@ -195,6 +195,10 @@ impl Gate {
     /// Returns the hash and caller of a valid token. Rejects an invalid token, after the delay that
     /// applies to the peer's address.
     async fn check_token(&self, peer: &Peer, token: &str) -> Result<(String, Caller), Refusal> {
+        if self.policy.borrow().is_outdated {
+            let what = "this node has been cut off from its cluster for too long to verify a token";
+            return Err(Problem::new(2, what, "ask another node, or use qctl on this one").into());
+        }
         if let Some(hash) = hash_of_well_formed(token.trim())
             && let Some(caller) = self.caller_of_token(&hash)
         {
@@ -219,10 +223,8 @@ impl Gate {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
         let wall_ms = u64::try_from(now.as_millis()).ok()?;
         let policy = self.policy.borrow();
-        let token = policy
-            .tokens
-            .get(hash)
-            .filter(|token| token.is_valid(wall_ms))?;
+        let token = policy.tokens.get(hash);
+        let token = token.filter(|token| token.is_valid(wall_ms) && !policy.is_outdated)?;
         Some(token.caller.clone())
     }
 }

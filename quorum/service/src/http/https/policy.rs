@@ -47,6 +47,8 @@ pub(crate) struct Policy {
     pub(crate) listen: Option<ListenSettings>,
     /// The tokens, keyed by hash.
     pub(crate) tokens: BTreeMap<String, Token>,
+    /// Whether the node has had no lease for so long that it refuses all tokens.
+    pub(crate) is_outdated: bool,
 }
 
 /// The addresses to listen on, and the server's identity.

@@ -9,6 +9,7 @@ use quorum_arbiter::host::node_files::Places;
 use quorum_net::comms;
 use quorum_net::invite::Token;
 use quorum_net::invited_key::InvitedKey;
+use quorum_net::log_keys::LogKeys;
 use quorum_net::seat::Seat;
 use quorum_net::version::WithBuild;
 use quorum_resources::kinds::kernel_initiators;
@@ -88,5 +89,11 @@ pub fn request_admission(
     }
     let written = replace_note(&places.state, welcome.profile_note.as_ref());
     written.map_err(FoundingError::from_state_io_error(places))?;
+    let log_keys = LogKeys::load(&places.state);
+    let stored = welcome
+        .log_keys
+        .iter()
+        .try_for_each(|key| log_keys.store(key));
+    stored.map_err(FoundingError::from_state_io_error(places))?;
     Ok(welcome.admission)
 }

@@ -1,10 +1,9 @@
 //! The keys that a change touches, without the cluster's own bookkeeping.
 
-use super::holds_secret;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{Difference, Op};
 use quorum_core::database::{Database, Effect, Key, Value};
-use quorum_core::views::{FieldWriter, form_of};
+use quorum_core::views::{FieldWriter, form_of, holds_password};
 use std::collections::BTreeMap;
 
 /// The fields of the state that operators set with commands.
@@ -62,7 +61,7 @@ pub(super) fn differences_between(
 
 fn difference(key: &str, from: Option<&Value>, to: Option<&Value>) -> Difference {
     let shown = |value: &Value| {
-        if holds_secret(key) {
+        if holds_password(key) {
             SECRET_PLACEHOLDER.to_owned()
         } else {
             value.to_string()

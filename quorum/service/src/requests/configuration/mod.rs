@@ -27,8 +27,7 @@ mod validation_errors;
 mod values;
 mod write;
 
-use super::secrets::holds_secret;
-pub use super::secrets::is_secret;
+use super::disclosure::{Reader, View};
 pub use crate::http::FILE_BYTES_MAX;
 pub use offline::{OfflineCluster, PlacedGroup};
 pub use plan::PlanningState;
@@ -37,7 +36,7 @@ pub use validation_errors::ValidationErrors;
 
 use quorum_core::change::configured;
 use quorum_core::database::{Database, Value};
-use quorum_core::views::{Field, FieldWriter, fields_of};
+use quorum_core::views::{Field, FieldWriter, fields_of, holds_password};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The TOML tables that hold named objects, in export order.
@@ -77,6 +76,10 @@ impl Configuration {
     /// Exports the configuration from a database.
     #[must_use]
     pub fn of(database: &Database) -> Self {
+        Self::as_seen(database, &Reader::Administrator.view_of(database))
+    }
+
+    pub(crate) fn as_seen(database: &Database, view: &View<'_>) -> Self {
         let views = database.views();
         let mut all = Self {
             cluster: Some(views.cluster.name.clone()).filter(|name| !name.is_empty()),
@@ -86,11 +89,11 @@ impl Configuration {
         for key in objects_in(database) {
             let mut object = Object::default();
             for (key, value) in configured(database, &key) {
-                let key = key.to_string();
-                if holds_secret(&key) {
+                let (value, key) = (view.show(key, value), key.to_string());
+                if holds_password(&key) {
                     object.secrets.insert(key);
                 } else if !(is_run_state_key(&key) && value.flag() == Some(true)) {
-                    object.values.insert(key, value.clone());
+                    object.values.insert(key, value.into_owned());
                 }
             }
             all.objects.insert(key, object);
@@ -116,7 +119,7 @@ impl Configuration {
         field.form.check(&value)?;
         let depth = if key.starts_with("cluster/") { 1 } else { 2 };
         let object = self.add(&key.split('/').take(depth).collect::<Vec<_>>().join("/"));
-        if holds_secret(key) {
+        if holds_password(key) {
             object.secrets.insert(key.to_owned());
         } else {
             object.values.insert(key.to_owned(), value);

@@ -4,6 +4,7 @@
 use super::validation_errors::{ValidationErrors, nearest, suggestion};
 use super::values::SourceValue;
 use super::{CLUSTER, Configuration, FILE_BYTES_MAX, SECTIONS, keys_of};
+use crate::requests::disclosure::HIDDEN;
 use quorum_api::units::{FAILBACK_DAYS, split_failback};
 use quorum_core::database::{Key, Value};
 use quorum_core::views::{Form, check_name, fields_of, form_of};
@@ -48,6 +49,12 @@ impl Configuration {
             read: Self::default(),
             errors,
         };
+        if let Some(at) = text.find(HIDDEN) {
+            let why = "this export lacks values that only root sees; export again with sudo";
+            let line = reader.line(at);
+            reader.errors.record_error(Some(line), || why.to_owned());
+            return Err(reader.errors);
+        }
         let parsed = DeTable::parse(&text);
         match &parsed {
             Ok(table) => reader.parse_top_level(table.get_ref()),

@@ -24,6 +24,10 @@ pub(super) enum Stage {
     /// The log has no vote, but the cluster has an intact majority.
     AwaitsRefill,
     BlocksTakeover,
+    /// The node lacks the key that the log names.
+    LacksKey,
+    /// The owner has not been able to give every node a key.
+    Unencrypted,
 }
 
 impl Fault {
@@ -33,12 +37,22 @@ impl Fault {
             LogFault::Damaged(what) => (Stage::Repairing, what),
             LogFault::Unrecoverable(what) if orders => (Stage::AwaitsRefill, what),
             LogFault::Unrecoverable(what) => (Stage::BlocksTakeover, what),
+            LogFault::LacksKey => (Stage::LacksKey, String::new()),
         };
         Self {
             disk,
             name,
             stage,
             what,
+        }
+    }
+
+    pub(crate) const fn unencrypted() -> Self {
+        Self {
+            disk: None,
+            name: String::new(),
+            stage: Stage::Unencrypted,
+            what: String::new(),
         }
     }
 
@@ -72,6 +86,14 @@ impl Describe for Fault {
             Stage::Unverified => {
                 return format!("{node} has not been able to read all of {log} back for minutes");
             }
+            Stage::LacksKey => {
+                return format!("{node} lacks the key for the passwords and files in {log}");
+            }
+            Stage::Unencrypted => {
+                return "passwords and files reach the quorum log unencrypted, because not every \
+                        node has stored its key yet"
+                    .to_owned();
+            }
             Stage::Repairing => format!("{node} is repairing it"),
             Stage::AwaitsRefill => format!("it has no vote until {node} has refilled it"),
             Stage::BlocksTakeover => format!("may hide changes that {node} does not have"),
@@ -85,6 +107,12 @@ impl Describe for Fault {
             Stage::Repairing | Stage::AwaitsRefill => {
                 "if this lasts or recurs, replace the disk (qctl cluster disk --help)"
             }
+            Stage::LacksKey => {
+                "start another node, which sends the key, and make room in /var/lib/qctl. If no \
+                 node has it, restore /var/lib/qctl/log-keys from a backup, or run: qctl cluster \
+                 recover"
+            }
+            Stage::Unencrypted => "start or evict the missing nodes, and see qctl events on each",
             Stage::BlocksTakeover => {
                 "start the nodes and quorum disks that are missing, above all the last owner. To \
                  continue without those changes, stop the service on every machine (systemctl \

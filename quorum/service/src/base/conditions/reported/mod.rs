@@ -47,6 +47,7 @@ pub(crate) enum Reporter {
     Profile,
     Networks,
     Replica,
+    LogKey,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -94,8 +94,7 @@ const readStatus = job(1, async () => {
 });
 
 const readRoll = job(3, async () => {
-  // An earlier version has no rolls.
-  const roll = await get('/roll').catch((refusal) => ([400, 404].includes(refusal.status) ? null : picture.roll));
+  const roll = await get('/roll').catch(() => picture.roll);
   picture.roll = ['running', 'halted'].includes(roll?.state) ? roll : null;
 });
 
@@ -108,11 +107,8 @@ const readOutages = job(3, async () => {
   try {
     [picture.outages, picture.outagesError] = [(await get('/history')).groups, null];
   } catch (refusal) {
-    const isOlder = [400, 404].includes(refusal.status) && !picture.status.state;
     if (refusal.status && refusal.status < 500) picture.outages = null;
-    picture.outagesError = isOlder
-      ? `${picture.status.seen_by} runs an earlier version of qctl, which keeps no history.`
-      : `The history could not be read: ${refusal.message}.`;
+    picture.outagesError = `The history could not be read: ${refusal.message}.`;
   }
 });
 
@@ -145,20 +141,10 @@ function watch(status, asked) {
   picture.watched = new Map(entries);
 }
 
-/** An earlier version has no pulse, and is asked for everything once a second. */
-async function readPulse() {
-  try {
-    return await get('/pulse', 2000);
-  } catch (refusal) {
-    if (![400, 404].includes(refusal.status)) throw refusal;
-    return { seen_by: picture.status?.seen_by, stamp: Math.floor(Date.now() / 1000), machines: {} };
-  }
-}
-
 async function beat() {
   const asked = Date.now();
   askedAt ||= asked;
-  const pulse = await readPulse();
+  const pulse = await get('/pulse', 2000);
   if (pulse.time) setNodeTime(Date.parse(pulse.time));
   // Each node numbers its own events.
   if (pulse.seen_by !== node || pulse.last_event < lastEvent) [picture.history, picture.who] = [new History(), null];

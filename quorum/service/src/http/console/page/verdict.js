@@ -83,7 +83,7 @@ function judge(status) {
   return ['good', 'Healthy. The cluster survives the loss of any one machine.'];
 }
 
-/** The first cause of a degraded state. An earlier version has no summary. */
+/** The first cause of a degraded state. */
 function causeOf(status, missed, general) {
   if (missed.length) {
     const since = sinceText(earliest(missed.map((node) => silentSince(node.name))));

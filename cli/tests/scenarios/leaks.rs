@@ -1,0 +1,143 @@
+//! Plants a distinct marker in every place that can hold a secret, and looks for them everywhere.
+
+use crate::curl::unix_socket_request;
+use crate::fixtures::access::{grant_token, open_https_access, with_token};
+use crate::fixtures::secrets::{files_with, set};
+use crate::fixtures::witness::{join_witness, two_nodes, wait_for_voters};
+use crate::world::{World, until};
+use quorum_api::requests::{Method, ROUTES};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+const STRANGER: u32 = 65533;
+const SERVICE_USER: u32 = 65534;
+
+/// The markers that no quorum disk may have. It has the others, which are not known to be secret.
+const PRIVATE: [&str; 4] = ["secret", "file", "apps", "alertpassword"];
+
+fn plant(world: &World) {
+    set(world, "a", "db", "MARKsecret").done();
+    let (key, agent) = (world.file("key"), world.file("agent"));
+    fs::write(&key, "MARKfile").unwrap();
+    fs::set_permissions(&key, PermissionsExt::from_mode(0o600)).unwrap();
+    fs::write(&agent, "#!/bin/sh\nexit 1\n").unwrap();
+    fs::set_permissions(&agent, PermissionsExt::from_mode(0o755)).unwrap();
+    let (key, agent) = (key.display(), agent.display());
+    for line in [
+        "config set apps/shop/password=MARKapps apps/shop/limit=7",
+        &format!("config set alerts/chat/program={agent} alerts/chat/to=http://127.0.0.1:1/MARKto"),
+        "config set alerts/chat/parameters/password=MARKalertpassword alerts/chat/parameters/k=MARKalert",
+        &format!("config set types/own/program={agent},MARKtype"),
+        &format!(
+            "group create shop --user {SERVICE_USER} --secret PW=db -- sh -c 'sleep 999' MARKcommand"
+        ),
+        &format!("resource follow shop.service {key}"),
+        "group create url -- sleep 999",
+        "group create program -- sleep 999",
+    ] {
+        world.run_line("a", line).done();
+    }
+    // These fail, so that their messages are searched too.
+    for line in [
+        "roll start --yes --wait 0 --check 'true MARKrollcheck' -- false MARKroll",
+        "resource set url.service check=http://127.0.0.1:1/up?key=MARKurl check_text=MARKtext --wait 0",
+        "resource set program.service 'check=false MARKcheck' --wait 0",
+        "group create failing --wait 0 -- false MARKfailing",
+        "group create absent --wait 0 -- /nonexistent MARKabsent",
+    ] {
+        world.run_line("a", line);
+    }
+    until("the file to be stored", || {
+        files_with(&world.file("b/state/database"), "MARKfile").pop()
+    });
+}
+
+/// Returns the answers to all reads that need no argument.
+fn read_everything(request: impl Fn(&str) -> Command) -> String {
+    let reads = ROUTES
+        .iter()
+        .filter(|it| it.method != Method::Post && !it.path.contains('{'));
+    let answers = reads.map(|route| {
+        let mut curl = request(&format!("/v1{}", route.path));
+        // A watch never ends.
+        curl.args((route.method == Method::Stream).then_some("--max-time=2"));
+        String::from_utf8_lossy(&curl.output().unwrap().stdout).into_owned()
+    });
+    answers.collect()
+}
+
+fn markers_in(text: &str) -> Vec<&str> {
+    let context = |(at, _)| text.get(at - 60.min(at)..(at + 20).min(text.len()));
+    text.match_indices("MARK").filter_map(context).collect()
+}
+
+#[test]
+fn no_secret_reaches_a_user_a_token_the_report_or_a_quorum_disk() {
+    if !nix::unistd::geteuid().is_root() {
+        return test_support::skip("it needs root");
+    }
+    let world = two_nodes();
+    join_witness(&world, "c", &world.invite("a", &["--witness"])).done();
+    wait_for_voters(&world, "a", &["a", "b", "c"]);
+    let token = grant_token(&world, &["wall", "--may=operate"]);
+    open_https_access(&world, &["a"]);
+    plant(&world);
+    world.wait_for_event("a", "roll");
+    until("a check to fail", || {
+        world.text("a", "events").contains("check").then_some(())
+    });
+
+    let as_user = |uid| {
+        read_everything(|path| {
+            let mut curl = unix_socket_request(&world, "a", path);
+            curl.uid(uid).gid(uid);
+            curl
+        })
+    };
+    let mut grep = Command::new("grep");
+    grep.args(["-rsah", "-e", "MARK", "-e", "alpha"])
+        .args(["a", "b", "c"].map(|it| world.file(it)));
+    let files = grep.uid(STRANGER).gid(STRANGER).output().unwrap().stdout;
+    let places = [
+        ("a user's answers", as_user(STRANGER)),
+        (
+            "a user's files",
+            String::from_utf8_lossy(&files).into_owned(),
+        ),
+        (
+            "a token's answers",
+            read_everything(|path| with_token(&world, &token, path)),
+        ),
+        ("the report", world.text("a", "cluster report -")),
+    ];
+    for (place, text) in &places {
+        assert!(text.contains("alpha"), "{place}: {text}");
+        assert_eq!(markers_in(text), [""; 0], "{place}");
+    }
+    assert!(places[0].1.contains(r#""apps/shop/limit":"7""#));
+    let of_service = as_user(SERVICE_USER);
+    assert!(of_service.contains("MARKapps") && !of_service.contains("MARKcommand"));
+    let of_root = as_user(0);
+    for marker in [
+        "apps", "command", "url", "text", "check", "roll", "to", "type", "alert",
+    ] {
+        assert!(
+            of_root.contains(&format!("MARK{marker}")),
+            "{marker} was not planted"
+        );
+    }
+
+    for disk in ["a/state/quorum-disk", "b/state/quorum-disk", "c"].map(|it| world.file(it)) {
+        until("the change", || {
+            files_with(&disk, "resources/service/files").pop()
+        });
+        for marker in PRIVATE {
+            assert!(
+                files_with(&disk, &format!("MARK{marker}")).is_empty(),
+                "{marker}"
+            );
+        }
+    }
+}
