@@ -12,7 +12,7 @@
 //! * a key that other users may have read is refused.
 
 use crate::{files, random};
-use data_encoding::{BASE64, HEXLOWER};
+use data_encoding::HEXLOWER;
 use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
@@ -140,7 +140,7 @@ impl Identity {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
             .map_err(|error| IdentityError::Key(error.to_string()))?;
         create_dirs(dir).map_err(failed)?;
-        files::create(&path, 0o600, encode_pem(key.serialized_der()).as_bytes()).map_err(failed)?;
+        files::create(&path, 0o600, key.serialize_pem().as_bytes()).map_err(failed)?;
         // Read the key back from disk. If another process created the key file first, use that
         // process's key.
         let made = Self::open(dir)?;
@@ -207,18 +207,3 @@ impl Identity {
 
 /// The server name in every certificate. TLS requires a name, but nodes never check it.
 pub(crate) const SERVER_NAME: &str = "qctl";
-
-/// Encodes the key as PEM, which other tools can read too.
-fn encode_pem(key: &[u8]) -> String {
-    let digits = BASE64.encode(key);
-    let mut text = String::from("-----BEGIN PRIVATE KEY-----\n");
-    let mut rest = digits.as_str();
-    while !rest.is_empty() {
-        let (line, after) = rest.split_at(rest.len().min(64));
-        text.push_str(line);
-        text.push('\n');
-        rest = after;
-    }
-    text.push_str("-----END PRIVATE KEY-----\n");
-    text
-}

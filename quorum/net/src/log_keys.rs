@@ -39,6 +39,12 @@ impl LogKey {
         format!("k{}", HEXLOWER.encode(&self.derive("id").as_ref()[..8]))
     }
 
+    /// Returns a password for one purpose, from which the key cannot be computed.
+    #[must_use]
+    pub fn password(&self, purpose: &str) -> String {
+        HEXLOWER.encode(&self.derive(&format!("password {purpose}")).as_ref()[..24])
+    }
+
     fn derive(&self, purpose: &str) -> hmac::Tag {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &self.0);
         hmac::sign(&key, purpose.as_bytes())

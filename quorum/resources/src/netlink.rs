@@ -23,6 +23,13 @@ struct Header {
     port: u32,
 }
 
+#[repr(C)]
+#[derive(Clone, Copy, Pod, Zeroable)]
+struct AttributeHeader {
+    length: u16,
+    kind: u16,
+}
+
 /// Requests a list, and passes the type and body of each of its messages to `visit`.
 pub(crate) fn dump(
     protocol: i32,
@@ -56,16 +63,40 @@ pub(crate) fn split_message(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
     Some((header.kind, body, next))
 }
 
+/// Splits off the first attribute, and returns its type, its value and the remaining bytes.
+pub(crate) fn split_attribute(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
+    let (header, _) = bytes.split_at_checked(size_of::<AttributeHeader>())?;
+    let header: AttributeHeader = pod_read_unaligned(header);
+    let length = usize::from(header.length);
+    let value = bytes.get(size_of::<AttributeHeader>()..length)?;
+    let next = bytes.get(length.next_multiple_of(4)..).unwrap_or_default();
+    Some((header.kind, value, next))
+}
+
+pub(crate) fn push_attribute(body: &mut Vec<u8>, kind: u16, value: &[u8]) {
+    let length = size_of::<AttributeHeader>() + value.len();
+    let length = u16::try_from(length).unwrap_or(u16::MAX);
+    body.extend_from_slice(bytes_of(&AttributeHeader { length, kind }));
+    body.extend_from_slice(value);
+    body.resize(body.len().next_multiple_of(4), 0);
+}
+
 /// Sends one request and waits for the kernel's acknowledgement.
 pub(crate) fn request(protocol: i32, kind: u16, flags: i32, body: &[u8]) -> io::Result<()> {
+    query(protocol, kind, flags | libc::NLM_F_ACK, body).map(drop)
+}
+
+/// Sends one request, and returns the body of the first reply.
+pub(crate) fn query(protocol: i32, kind: u16, flags: i32, body: &[u8]) -> io::Result<Vec<u8>> {
     let mut socket = open(protocol)?;
-    send(&mut socket, kind, flags | libc::NLM_F_ACK, body)?;
+    send(&mut socket, kind, flags, body)?;
     let mut reply = [0; 4096];
     let length = socket.read(&mut reply)?;
-    let (_header, payload) = reply[..length]
-        .split_at_checked(size_of::<Header>())
-        .ok_or(Errno::EBADMSG)?;
-    parse_result(payload)
+    let (kind, body, _) = split_message(&reply[..length]).ok_or(Errno::EBADMSG)?;
+    if i32::from(kind) == libc::NLMSG_ERROR {
+        parse_result(body)?;
+    }
+    Ok(body.to_vec())
 }
 
 fn parse_result(payload: &[u8]) -> io::Result<()> {

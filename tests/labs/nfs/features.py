@@ -107,6 +107,22 @@ def exports(san: FileSan) -> None:
     rival.sh("umount /mnt/root/srv/files/* 2>&- || true; umount -l /mnt/root")
 
 
+def strangers(san: FileSan) -> None:
+    """A machine that no export lists cannot even connect."""
+    stranger, share = san.standby, san.files
+
+    def admits(clients: str, is_expected: bool) -> None:
+        def has_effect() -> bool:
+            attempt = f"nc -w 3 {share.address} 2049 </dev/null && echo connected || true"
+            return ("connected" in stranger.sh(attempt)) == is_expected
+
+        san.active.sh(f"qctl resource set files.nfs export={share.directory}:{clients}")
+        until(f"the server to admit only {clients}", has_effect, 60, 1)
+
+    admits(f"{san.client.address},{san.rival.address}", False)
+    admits(CLIENTS, True)
+
+
 def two_servers(san: FileSan) -> None:
     """A server on LVM shares the node and leaves it, without a reconnect of the first's client."""
     share = san.add_share("more", "192.0.2.53", "/srv/more/office")
@@ -240,6 +256,7 @@ def backstop(san: FileSan) -> None:
 
 FEATURES: dict[str, Callable[[FileSan], None]] = {
     "exports": exports,
+    "strangers": strangers,
     "two-servers": two_servers,
     "grace": grace,
     "missing-program": missing_program,

@@ -118,7 +118,7 @@ fn groups_of_level_1_keep_their_rules() {
             .copies
             .as_ref()
             .unwrap()
-            .keeps_earlier_defaults
+            .first_level < 3
     );
     let guest = views.groups["vm"].resources["vm"].effective_parameters();
     assert_eq!(guest["name"], "old");

@@ -579,7 +579,7 @@ impl Arbiter {
     }
 
     /// Returns a setup hook for other I/O threads that use this arbiter's nexuses, such as the
-    /// log's threads ([`crate::lun::Lun::accompany`]). The hook gives a thread real-time priority.
+    /// log's threads ([`crate::lun::Lun::attach_companion`]). The hook gives a thread real-time priority.
     /// It also holds the nexus locks until the thread's last command returns, even after this
     /// arbiter has stopped.
     #[must_use]

@@ -31,7 +31,7 @@ impl Arbiter {
     }
 
     /// Lets a later [`Arbiter::release`] open the disk despite
-    /// [`ContendOptions::keeps_disk_closed`].
+    /// [`super::ContendOptions::keeps_disk_closed`].
     pub fn allow_opening(&self) {
         self.requests.may_open.store(true, Ordering::Release);
     }
@@ -43,7 +43,7 @@ impl Arbiter {
     }
 
     /// Returns whether the arbiter has stopped with its reservation in place, because of
-    /// [`ContendOptions::keeps_disk_closed`]. Its last notice is then a release that is not
+    /// [`super::ContendOptions::keeps_disk_closed`]. Its last notice is then a release that is not
     /// confirmed.
     #[must_use]
     pub fn has_kept_disk_closed(&self) -> bool {

@@ -6,7 +6,7 @@ use crate::copies::Provenance;
 use crate::views::Copies;
 use std::collections::BTreeSet;
 
-/// The part of an [`Inspection`] that only our own drivers provide.
+/// The part of an [`super::Inspection`] that only our own drivers provide.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Circumstances {
     /// What the copies hold. `None` if an operator has given this copy up.
@@ -15,14 +15,14 @@ pub struct Circumstances {
     pub provenance: Option<Provenance>,
     /// Whether the copy's type recognises its data as a backup.
     pub is_backup: bool,
-    /// Another node that is online, and whose copy [is restored](Inspection::is_restored).
+    /// Another node that is online, and whose copy [is restored](super::Inspection::is_restored).
     pub restored_on: Option<String>,
     /// Whether an operator's hold keeps this standby from being started.
     pub is_held: bool,
     /// On a primary that acknowledges nothing alone: the synchronous copies whose nodes are away,
     /// or have not reported that they detached. A detached copy must be stale to follow again.
     pub absent_under_strict: BTreeSet<String>,
-    /// The result of [`may_lose_partition`] for this node.
+    /// The result of `may_lose_partition` for this node.
     pub may_lose_partition: bool,
 }
 

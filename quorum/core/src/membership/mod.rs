@@ -33,7 +33,7 @@
 //! A driver must:
 //!
 //! * read its clock *after* a message has arrived, and pass that time as `now`;
-//! * call [`Membership::begun`] before writing the first byte of a transaction, and
+//! * call [`Membership::on_transaction_begun`] before writing the first byte of a transaction, and
 //!   [`Membership::applied`] after applying it;
 //! * stop running groups when the lease expires, without consulting the machine.
 //!

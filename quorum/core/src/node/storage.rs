@@ -29,7 +29,7 @@ impl Node {
         self.runner.may_be_running(group)
     }
 
-    /// Calls [`Runner::set_overdue_teardowns`], and publishes a change. Returns whether there was
+    /// Calls `Runner::set_overdue_teardowns`, and publishes a change. Returns whether there was
     /// one.
     pub fn report_overdue_teardowns(&mut self, now: Now, groups: BTreeSet<String>) -> bool {
         let has_changed = self.runner.set_overdue_teardowns(groups);

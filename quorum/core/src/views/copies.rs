@@ -6,6 +6,8 @@ use super::{Cluster, Failure, Group, Resource};
 use crate::ids::Position;
 use crate::kinds::{self, TypeFacts};
 use minicbor::{Decode, Encode};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 /// Which copies of a group's data are current. One record covers all its replicated resources.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -27,9 +29,8 @@ pub struct Copies {
     pub quorum: Option<Quorum>,
     /// When an operator last requested a full resynchronisation of each listed copy.
     pub refills: Vec<Failure>,
-    /// Whether the first record is from below protocol level 3. Such a group keeps the defaults
-    /// with which its data was set up.
-    pub keeps_earlier_defaults: bool,
+    /// The protocol level of the first record. A group keeps the defaults with which it was set up.
+    pub first_level: u32,
     /// The entry of the group's first record, which distinguishes the group from an earlier one of
     /// the same name. A record from below level 4 has none.
     pub first_at: Option<Position>,
@@ -114,7 +115,7 @@ impl Copies {
             marks: marks.map_err(|why| read.field_error("marks", why))?,
             quorum: primary.map(|primary| Quorum { primary, misses }),
             refills: read.parsed_list("refills")?,
-            keeps_earlier_defaults: read.number("first_level", 1)? < 3,
+            first_level: read.number("first_level", 1)?,
             first_at: read.position("first_at")?,
             current: read.list("current")?,
             at,
@@ -165,6 +166,29 @@ impl Group {
     /// Returns the group's replicated resources.
     pub fn replicated(&self) -> impl Iterator<Item = &Resource> {
         self.resources.values().filter(|one| one.is_replicated())
+    }
+
+    /// Returns the group's addresses, unless one of them may come up only after `resource`.
+    #[must_use]
+    pub fn addresses_before(&self, resource: &Resource) -> Option<Vec<IpAddr>> {
+        let (mut earlier, mut next) = (BTreeSet::new(), Vec::from_iter(&resource.needs));
+        while let Some(name) = next.pop() {
+            if earlier.insert(name) {
+                next.extend(
+                    self.resources
+                        .get(name)
+                        .into_iter()
+                        .flat_map(|one| &one.needs),
+                );
+            }
+        }
+        let all = self.resources.values();
+        all.filter(|one| TypeFacts::of(&one.kind).address_parameter.is_some())
+            .map(|one| {
+                let address = kinds::client_address(&one.kind, &one.parameters);
+                address.filter(|_| earlier.contains(&one.name))
+            })
+            .collect()
     }
 
     /// Returns whether `node` keeps a copy of the group's data.

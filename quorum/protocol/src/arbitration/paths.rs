@@ -55,7 +55,7 @@ impl Arbitration {
         }
     }
 
-    /// Adds a path, which gets the next free id. Needs [`PathTraits::may_grow`].
+    /// Adds a path, which gets the next free id. Needs [`super::PathTraits::may_grow`].
     pub fn add_path(&mut self, now: Instant) {
         match &mut self.0 {
             Machine::Persistent(machine) => machine.add_path(now),
@@ -73,7 +73,7 @@ impl Arbitration {
     }
 
     /// Returns whether the machine has stopped with its reservation in place, because of
-    /// [`Setup::keeps_disk_closed`]. It reports that as a release which is not confirmed.
+    /// [`super::Setup::keeps_disk_closed`]. It reports that as a release which is not confirmed.
     #[must_use]
     pub const fn has_kept_disk_closed(&self) -> bool {
         match &self.0 {

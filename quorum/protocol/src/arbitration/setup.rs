@@ -29,7 +29,7 @@ pub struct Setup {
     pub marks: Option<KeyMarks>,
     /// Whether an owner's term lapses, instead of ending, when its proof expires. A later
     /// [`super::Output::ProvedUntil`] then shows that no other node has held the disk. The client
-    /// limits the lapse with [`super::end_term`].
+    /// limits the lapse with [`super::Arbitration::end_term`].
     pub outlasts_pauses: bool,
     /// Whether [`super::Input::Release`] leaves a disk reserved that was reserved when this node
     /// took it. The node that lost it then may still have writes, which an open disk would admit.

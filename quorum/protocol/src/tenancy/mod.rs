@@ -18,7 +18,7 @@
 //! | `setup` | a tenancy's options |
 //!
 //! Only the [arbiter's machine](crate::arbitration) decides which node owns the disk. Before each
-//! input, the caller passes in [the right](Tenancy::sees) to use the disk, as reported by the
+//! input, the caller passes in [the right](Tenancy::set_access_right) to use the disk, as reported by the
 //! arbiter. After the input, the caller carries out the outputs.
 //!
 //! Invariants:

@@ -47,13 +47,13 @@ pub enum Step {
 /// A state transition of a slot. The driver reports it together with details from the arbiter.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SlotTransition {
-    /// Reported as [`ResourceUpdate::Held`](super::ResourceUpdate::Held).
+    /// Reported as [`SlotEvent::Held`](super::SlotEvent::Held).
     Held,
-    /// Reported as [`ResourceUpdate::Owner`](super::ResourceUpdate::Owner).
+    /// Reported as [`SlotEvent::Owner`](super::SlotEvent::Owner).
     Owner,
-    /// Reported as [`ResourceUpdate::Ended`](super::ResourceUpdate::Ended).
+    /// Reported as [`SlotEvent::Ended`](super::SlotEvent::Ended).
     Ended(Ended),
-    /// Reported as [`ResourceUpdate::CannotContend`](super::ResourceUpdate::CannotContend).
+    /// Reported as [`SlotEvent::CannotContend`](super::SlotEvent::CannotContend).
     CannotContend(String),
 }
 

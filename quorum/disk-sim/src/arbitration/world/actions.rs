@@ -282,6 +282,7 @@ impl World {
 
     /// Releases the reservation from the holding nexus without the node's knowledge, as a tool on
     /// its host could.
+    #[cfg(any(test, feature = "script"))]
     pub(crate) fn release_externally(&mut self, number: u8) {
         let index = self.index_of(number);
         let was_open = self.disk.is_open();
@@ -299,6 +300,7 @@ impl World {
     }
 
     /// Reserves the disk for a registered foreign initiator.
+    #[cfg(feature = "script")]
     pub(crate) fn reserve_stranger(&mut self, which: u32, verb: &Verb) {
         let was_open = self.disk.is_open();
         self.checkers.live_owner.disk_trouble(self.now);

@@ -328,6 +328,7 @@ impl World {
 
     /// Adds a clone, which has the original's node number in `config` but its own nexuses. The
     /// world identifies the clone by `number`.
+    #[cfg(feature = "script")]
     pub(crate) fn add_copy(&mut self, number: u8, config: Config, clock: Clock) {
         self.add(config, clock);
         if let Some(copy) = self.nodes.last_mut() {

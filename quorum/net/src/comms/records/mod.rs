@@ -217,7 +217,7 @@ impl Records {
         &self.addresses
     }
 
-    /// Sets the list of peers ([`super::records_of`]), and closes the connections of removed nodes.
+    /// Sets the list of peers ([`super::with_record_ports`]), and closes the connections of removed nodes.
     ///
     /// # Errors
     /// [`SameKey`], in which case the previous list stays in force.

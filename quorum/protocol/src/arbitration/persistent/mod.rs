@@ -22,7 +22,7 @@
 //! * [`challenge`] notes the holder, waits, checks and takes;
 //! * [`win`] turns a take into a term;
 //! * [`defence`] runs the rounds;
-//! * [`Arbitration::timed_change`] times a reservation change between two rounds;
+//! * [`super::Arbitration::timed_change`] times a reservation change between two rounds;
 //! * [`new_nexus`] ends the term of a host that has moved to another nexus;
 //! * [`lost_writes`] fences a path of this node;
 //! * [`pause`] lets a term outlast a pause of the disk, if its key cannot return ([`returning_key`]);

@@ -1,7 +1,7 @@
 //! Creates, switches and deletes network interfaces through rtnetlink.
 
-use super::netlink::{push_attribute, request};
-use crate::netlink::to_u32;
+use super::netlink::request;
+use crate::netlink::{push_attribute, to_u32};
 use bytemuck::{Pod, Zeroable, bytes_of};
 use nix::libc;
 use std::io;

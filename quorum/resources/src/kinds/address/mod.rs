@@ -39,6 +39,7 @@ mod neighbours;
 mod netlink;
 mod network;
 pub mod on_host;
+mod peer_filter;
 pub mod references;
 
 pub(super) use declaration::DECLARATION;
@@ -56,6 +57,7 @@ pub(super) use isolated::IsolatedAddress;
 use neighbours::{NeighbourSocket, PROBE_TIMEOUT, mac_replies_for_any};
 use network::Network;
 pub use on_host::{HostAddress, on_host};
+pub(super) use peer_filter::PeerFilter;
 use std::io;
 use std::net::IpAddr;
 use std::time::Duration;

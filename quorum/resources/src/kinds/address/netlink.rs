@@ -1,7 +1,7 @@
 //! Changes and queries addresses and routes through rtnetlink.
 
 use super::Network;
-use crate::netlink::{self, to_u32};
+use crate::netlink::{self, push_attribute, split_attribute, to_u32};
 use bytemuck::{Pod, Zeroable, bytes_of, pod_read_unaligned};
 use nix::libc;
 use std::io;
@@ -45,13 +45,6 @@ struct Lifetimes {
     valid: u32,
     made: u32,
     changed: u32,
-}
-
-#[repr(C)]
-#[derive(Clone, Copy, Pod, Zeroable)]
-struct AttributeHeader {
-    length: u16,
-    kind: u16,
 }
 
 /// Adds an address. Succeeds if it already exists.
@@ -213,16 +206,6 @@ fn parse_route(body: &[u8]) -> Option<Route> {
     })
 }
 
-/// Splits off the first attribute, and returns its type, its value and the remaining bytes.
-fn split_attribute(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
-    let (header, _) = bytes.split_at_checked(size_of::<AttributeHeader>())?;
-    let header: AttributeHeader = pod_read_unaligned(header);
-    let length = usize::from(header.length);
-    let value = bytes.get(size_of::<AttributeHeader>()..length)?;
-    let next = bytes.get(length.next_multiple_of(4)..).unwrap_or_default();
-    Some((header.kind, value, next))
-}
-
 fn parse_address(value: &[u8]) -> Option<IpAddr> {
     let four = || Some(IpAddr::from(<[u8; 4]>::try_from(value).ok()?));
     four().or_else(|| Some(IpAddr::from(<[u8; 16]>::try_from(value).ok()?)))
@@ -247,19 +230,11 @@ fn address_message_body(interface: usize, network: Network) -> io::Result<Vec<u8
     Ok(body)
 }
 
-pub(super) fn push_attribute(body: &mut Vec<u8>, kind: u16, value: &[u8]) {
-    let length = size_of::<AttributeHeader>() + value.len();
-    let length = u16::try_from(length).unwrap_or(u16::MAX);
-    body.extend_from_slice(bytes_of(&AttributeHeader { length, kind }));
-    body.extend_from_slice(value);
-    body.resize(body.len().next_multiple_of(4), 0);
-}
-
 pub(super) fn request(kind: u16, flags: i32, body: &[u8]) -> io::Result<()> {
     netlink::request(libc::NETLINK_ROUTE, kind, flags, body)
 }
 
-fn family(address: IpAddr) -> u8 {
+pub(super) fn family(address: IpAddr) -> u8 {
     let family = match address {
         IpAddr::V4(_) => libc::AF_INET,
         IpAddr::V6(_) => libc::AF_INET6,
@@ -267,7 +242,7 @@ fn family(address: IpAddr) -> u8 {
     u8::try_from(family).unwrap_or_default()
 }
 
-fn octets(address: IpAddr) -> Vec<u8> {
+pub(super) fn octets(address: IpAddr) -> Vec<u8> {
     match address {
         IpAddr::V4(address) => address.octets().to_vec(),
         IpAddr::V6(address) => address.octets().to_vec(),

@@ -13,7 +13,7 @@ use super::settings::Settings;
 use super::state::{self, LocalDiskState, State};
 use super::volume::{self, Content};
 use crate::kinds::standby::{
-    CopyObservation, Peer, Progress, Promotion, Site, Source, Stand, Standby, files,
+    CopyObservation, Peer, PeerSecret, Progress, Promotion, Site, Source, Stand, Standby, files,
     shared_directory,
 };
 use crate::kinds::{Outcome, Place, Trouble};
@@ -54,6 +54,7 @@ pub(super) fn new_standby(place: Place, notes: PathBuf) -> Result<Box<dyn Standb
         connected_at: None,
         suspended_since: None,
         attempts: Attempts::default(),
+        secret: None,
     }))
 }
 
@@ -81,6 +82,8 @@ struct MirrorCopy {
     connected_at: Option<Instant>,
     suspended_since: Option<Instant>,
     attempts: Attempts,
+    /// The secret that the connection is known to have.
+    secret: Option<PeerSecret>,
 }
 
 impl MirrorCopy {
@@ -95,6 +98,22 @@ impl MirrorCopy {
                 .is_ok_and(|at| self.device.is_linked_to(at))
         };
         site.peers.iter().find(is_it)
+    }
+
+    fn connect(&mut self, site: &Site, ends: (IpAddr, IpAddr), is_standby: bool) -> Outcome {
+        self.secret.clone_from(&site.secret);
+        self.device.connect(ends, site.secret.as_ref(), is_standby)
+    }
+
+    /// Gives the current secret to a connection that was configured before, as in an upgrade.
+    fn update_secret(&mut self, site: &Site, state: &State) -> Outcome {
+        // A resize holds DRBD's lock while it waits for this thread.
+        let is_due = state.has_network && self.resizing.is_none() && self.secret != site.secret;
+        if let Some(secret) = site.secret.as_ref().filter(|_| is_due) {
+            self.device.set_secret(secret)?;
+            self.secret.clone_from(&site.secret);
+        }
+        Ok(())
     }
 
     fn bring_up(&self, site: &Site) -> Outcome {
@@ -288,6 +307,8 @@ impl Standby for MirrorCopy {
             (false, false) => Stand::Apart,
         };
         let mut sight = CopyObservation::new(data, stand);
+        let refusal = self.update_secret(site, &state).err();
+        sight.warnings.extend(refusal.map(|Trouble(why)| why));
         // If the connection broke after the promotion was recorded in the log, the promotion waits
         // for a new log entry.
         let is_held = self.device.is_leading() && !self.device.is_alone() && !state.is_in_sync;
@@ -371,7 +392,7 @@ impl Standby for MirrorCopy {
         }
         let (me, peer) = (self.address(&site.me)?, self.address(source.peer)?);
         self.attempts.record(source.lineage);
-        self.device.connect(me, peer, true)
+        self.connect(site, (me, peer), true)
     }
 
     fn continue_with(&mut self, _: &Site, _: &Source<'_>) -> Outcome {
@@ -446,7 +467,7 @@ impl Standby for MirrorCopy {
         if is_due && !self.device.state()?.has_network {
             self.connected_at = Some(Instant::now());
             self.attempts.record(None);
-            self.device.connect(me, peer, false)?;
+            self.connect(site, (me, peer), false)?;
         }
         Ok(())
     }

@@ -7,9 +7,10 @@
 //! * `alone`: that reply, which means that the record does not name the peer;
 //! * `link`: the two addresses of the connection.
 
+use super::connection::Connection;
 use super::settings::{Settings, needs_no_quoting};
 use super::state::{self, LocalDiskState, State};
-use crate::kinds::standby::{files, tool};
+use crate::kinds::standby::{PeerSecret, files, tool};
 use crate::kinds::{Outcome, Trouble};
 use nix::sys::signal::{Signal, kill};
 use quorum_host::in_use;
@@ -27,14 +28,6 @@ const DISK_OPTIONS: [&str; 4] = [
     "--on-io-error=call-local-io-error",
     "--c-fill-target=2048",
     "--c-min-rate=8192",
-];
-/// These timeouts cover a cut link between live nodes. The cluster detects a dead node sooner.
-const NET_OPTIONS: [&str; 5] = [
-    "--protocol=C",
-    "--timeout=25",
-    "--ping-int=3",
-    "--ping-timeout=20",
-    "--connect-int=3",
 ];
 const DETACH_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -206,14 +199,28 @@ resource {name} {{
     }
 
     /// Starts connecting. If both copies have changed, the standby discards its own changes.
-    pub(super) fn connect(&self, me: IpAddr, peer: IpAddr, is_standby: bool) -> Outcome {
-        let (me, peer) = (self.endpoint(me), self.endpoint(peer));
-        files::put(&self.file("link"), &format!("{me} {peer}"))?;
-        let mut arguments = vec!["connect", &self.settings.name, &me, &peer];
-        arguments.extend(NET_OPTIONS);
-        arguments.push("--verify-alg=crc32c");
-        arguments.extend(is_standby.then_some("--discard-my-data"));
-        self.run_drbdsetup(&arguments)
+    pub(super) fn connect(
+        &self,
+        (me, peer): (IpAddr, IpAddr),
+        secret: Option<&PeerSecret>,
+        is_standby: bool,
+    ) -> Outcome {
+        let link = format!("{} {}", self.endpoint(me), self.endpoint(peer));
+        files::put(&self.file("link"), &link)?;
+        let [me, peer] = [me, peer].map(|one| SocketAddr::new(one, self.settings.port));
+        (Connection { me, peer }.open(&self.settings.name, secret, is_standby))
+            .map_err(|why| Trouble(format!("DRBD cannot connect {me} to {peer}: {why}")))
+    }
+
+    /// Sets the secret of the configured connection, without interrupting it.
+    pub(super) fn set_secret(&self, secret: &PeerSecret) -> Outcome {
+        let link = files::read(&self.file("link")).unwrap_or_default();
+        let mut ends = (link.split(' ')).filter_map(|end| end.split_once(':')?.1.parse().ok());
+        let Some((me, peer)) = ends.next().zip(ends.next()) else {
+            return Err(Trouble("the cluster has not connected this mirror".into()));
+        };
+        (Connection { me, peer }.set_secret(secret))
+            .map_err(|why| Trouble(format!("DRBD refuses its shared secret: {why}")))
     }
 
     /// Drops the connection as a cut cable would.

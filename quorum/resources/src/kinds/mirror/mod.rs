@@ -20,6 +20,7 @@
 //! * every disconnect is forced, because a polite one makes DRBD call a current copy outdated.
 
 mod attempts;
+mod connection;
 mod copy;
 mod declaration;
 mod device;

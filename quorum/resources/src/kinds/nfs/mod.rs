@@ -40,7 +40,7 @@ mod updates;
 
 pub(super) use declaration::DECLARATION;
 
-use super::address::IsolatedAddress;
+use super::address::{IsolatedAddress, PeerFilter};
 use super::{CheckTrigger, Kind, Outcome, Place, Trouble, spelling};
 use daemon::Daemon;
 use exports::Tree;
@@ -48,7 +48,9 @@ use faults::NfsSymptom;
 use nfsd::Grace;
 use quorum_arbiter::host::confined_runtime_dir;
 use quorum_core::nfs::{EXPORT_PREFIX, Settings};
+use quorum_core::views::Prefix;
 use sandbox::Sandbox;
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -92,6 +94,8 @@ struct Server {
 struct Running {
     daemons: [Daemon; 2],
     tree: Tree,
+    /// The host's firewall does not see the server's traffic.
+    filter: PeerFilter,
     grace: Grace,
     /// The faults that the service has been told.
     symptoms: Vec<NfsSymptom>,
@@ -105,7 +109,9 @@ impl Server {
         // The kernel takes the scope from the host name of whoever starts its threads.
         let scope = format!("qctl-{}", self.address.ip());
         let sandbox = self.address.enter(|| Sandbox::create(&scope))?;
-        let (daemons, grace) = self.address.enter(|| {
+        let (daemons, filter, grace) = self.address.enter(|| {
+            let mut filter = PeerFilter::install().map_err(about("cannot add routing rules"))?;
+            filter.admit(&clients(&self.settings))?;
             sandbox.join()?;
             tree.mount()?;
             let tracker = Daemon::tracker(&self.ring)?;
@@ -114,11 +120,13 @@ impl Server {
             let mountd = Daemon::mountd(&self.ring)?;
             nfsd::start(&self.settings)?;
             client::look_up(tree.exported())?;
-            Ok(([tracker, mountd], Grace::watch(Arc::clone(&self.ring))?))
+            let grace = Grace::watch(Arc::clone(&self.ring))?;
+            Ok(([tracker, mountd], filter, grace))
         })?;
         Ok(Running {
             daemons,
             tree,
+            filter,
             grace,
             symptoms: Vec::new(),
             sandbox,
@@ -140,6 +148,7 @@ impl Server {
                 running.sandbox.join()?;
                 running.tree.apply(wanted)?;
             }
+            running.filter.admit(&clients(&self.settings))?;
             match thorough {
                 true => client::look_up(running.tree.exported()),
                 false => client::ping(),
@@ -259,6 +268,12 @@ impl Kind for Server {
         let _never_created = std::fs::remove_dir(&self.directory);
         Ok(())
     }
+}
+
+/// Returns the clients of all exports.
+fn clients(settings: &Settings) -> BTreeSet<Prefix> {
+    let all = settings.exports.iter().flat_map(|one| &one.clients);
+    all.copied().collect()
 }
 
 /// Returns a function that adds a subject, such as a path, to an error.

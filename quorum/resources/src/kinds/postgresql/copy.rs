@@ -149,9 +149,13 @@ impl DatabaseCopy {
         }
     }
 
-    pub(super) const fn setup<'a>(&'a self, site: &'a Site) -> Setup<'a> {
+    pub(super) fn setup<'a>(&'a self, site: &'a Site) -> Setup<'a> {
         let server = &self.server;
-        Setup { server, site }
+        Setup {
+            server,
+            site,
+            resource: &self.resource,
+        }
     }
 
     pub(super) fn data(&self) -> Data {

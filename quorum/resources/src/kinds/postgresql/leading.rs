@@ -13,7 +13,6 @@ use crate::kinds::standby::{CopyObservation, Promotion, Site, Stand, files, gate
 use crate::kinds::{Outcome, Trouble};
 use nix::sys::signal::{Signal, kill};
 use quorum_core::copies::{LastRun, Lineage, Link};
-use std::net::IpAddr;
 use std::time::Duration;
 
 /// The name of a durable marker file for a primary that has started but not yet opened to clients.
@@ -25,14 +24,6 @@ pub(super) const UNOPENED_START_NOTE: &str = "unopened";
 const VOUCHED_START: &str = "start";
 /// When one process of a server crashes, all the others exit within this time.
 const CRASH_PROPAGATION_TIME: Duration = Duration::from_millis(20);
-
-/// Returns whether this `listen_addresses` value may include one of the group's addresses. A server
-/// binds addresses only at startup, and the group's addresses are absent when a standby starts.
-fn has_floating_address(list: &str, own: &[IpAddr]) -> bool {
-    let is_fixed = |one: IpAddr| one.is_unspecified() || one.is_loopback() || own.contains(&one);
-    let mut names = list.split(',').map(str::trim);
-    !names.all(|name| ["*", "localhost"].contains(&name) || name.parse().is_ok_and(is_fixed))
-}
 
 impl DatabaseCopy {
     /// Configures the server to refuse clients, and records the identifier of this primary start.
@@ -52,8 +43,7 @@ impl DatabaseCopy {
             .running_standby()
             .is_some_and(|one| self.is_vouched(&one));
         self.take_over_slots(site)?;
-        let listed = self.server.config().get("listen_addresses");
-        let must_bind = listed.is_some_and(|list| has_floating_address(&list, &site.me.addresses));
+        let must_bind = self.setup(site).has_floating_address();
         if self
             .running_standby()
             .is_some_and(|one| must_bind || !self.can_keep_running(&one))

@@ -11,6 +11,7 @@
 //! | `primary` | the worker, which starts or promotes the server, checks it and stops it |
 //! | `copy` | the standby part, which `leading` and `following` complete for the two roles |
 //! | `role` | the database role of the standbys |
+//! | `tls` | the certificate that encrypts replication by default |
 //! | `links` | which standbys have every commit |
 //! | `refill` | preparing a data directory to follow, by a rewind or a full copy |
 //! | `audit` | configuration errors, and fallbacks for broken files |
@@ -46,6 +47,7 @@ mod session;
 mod settings;
 mod setup;
 mod slots;
+mod tls;
 mod unlogged;
 mod unreplicated;
 mod user_slots;

@@ -21,9 +21,11 @@ use super::links::AwaitedStandbys;
 use super::server::{AUTO_CONF_FILE, ROLE, Server};
 use super::session::SPARE_DATABASE;
 use super::slots::SLOT_SYNC_KEY;
+use super::tls;
 use crate::kinds::standby::{Site, files};
 use crate::kinds::{Outcome, Trouble};
 use std::fmt::Write as _;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 const SYNC_STANDBYS_SETTING: &str = "synchronous_standby_names";
@@ -34,6 +36,7 @@ const DISABLED_SETTING_PREFIX: &str = "qctl.held_";
 pub(super) struct Setup<'a> {
     pub(super) server: &'a Server,
     pub(super) site: &'a Site,
+    pub(super) resource: &'a str,
 }
 
 /// Returns whether the cluster owns this setting, so that `ALTER SYSTEM` cannot change it.
@@ -86,6 +89,30 @@ impl Setup<'_> {
         self.server.settings.port.or(earlier)
     }
 
+    fn default_listen_addresses(&self) -> String {
+        let Some(on) = self.site.listen_on.get(self.resource) else {
+            return "*".to_owned();
+        };
+        // `localhost` has the loopback addresses, and a second bind would be logged as an error.
+        let named = on.node.iter().chain(&on.group).map(ToString::to_string);
+        let named = named.filter(|one| one != "127.0.0.1" && one != "::1");
+        named.fold("localhost".to_owned(), |list, one| format!("{list}, {one}"))
+    }
+
+    /// Returns whether the server may have to listen on one of the group's addresses. It binds
+    /// addresses only at startup, and those are absent when a standby starts.
+    pub(super) fn has_floating_address(&self) -> bool {
+        let Some(list) = self.server.config().get("listen_addresses") else {
+            let on = self.site.listen_on.get(self.resource);
+            return on.is_some_and(|on| !on.group.is_empty());
+        };
+        let own = &self.site.me.addresses;
+        let is_fixed =
+            |one: IpAddr| one.is_unspecified() || one.is_loopback() || own.contains(&one);
+        let mut names = list.split(',').map(str::trim);
+        !names.all(|name| ["*", "localhost"].contains(&name) || name.parse().is_ok_and(is_fixed))
+    }
+
     /// The `pg_hba.conf` that the administrator's configuration names.
     pub(super) fn configured_hba(&self, config: &Config) -> PathBuf {
         let named = config.get("hba_file").map(|file| self.server.file(&file));
@@ -114,10 +141,10 @@ impl Setup<'_> {
             .map(|_| directory.join("good.conf"));
         let mut text = format!(
             "# Written by qctl. The included file can change the settings above it.
-listen_addresses = '*'
+listen_addresses = '{}'
 wal_keep_size = 1GB
 ident_file = {}
-include {}
+{}include {}
 data_directory = {}
 hba_file = {}
 hot_standby = on
@@ -126,7 +153,9 @@ restart_after_crash = off
 primary_conninfo = ''
 primary_slot_name = ''
 ",
+            self.default_listen_addresses(),
             path(&theirs.with_file_name("pg_ident.conf")),
+            tls::default_settings(self.server)?,
             path(included.as_ref().unwrap_or(&theirs)),
             path(&settings.data),
             path(&directory.join("pg_hba.conf")),

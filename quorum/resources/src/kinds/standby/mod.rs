@@ -100,10 +100,34 @@ pub struct Site {
     pub keeps_earlier_defaults: bool,
     /// A write is never acknowledged while only one copy has it.
     pub is_strict: bool,
+    /// The secret with which the copies authenticate each other, from protocol level 7 on.
+    pub secret: Option<PeerSecret>,
+    /// The only addresses, besides loopback, on which each resource listens by default. A resource
+    /// without an entry listens on all.
+    pub listen_on: BTreeMap<String, ListenAddresses>,
     /// This node.
     pub me: Peer,
     /// The other nodes, those with current copies first.
     pub peers: Vec<Peer>,
+}
+
+/// A password that all nodes with a copy know, and that is never printed.
+#[derive(Clone, PartialEq, Eq)]
+pub struct PeerSecret(pub String);
+
+impl std::fmt::Debug for PeerSecret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("PeerSecret")
+    }
+}
+
+/// Where a server is reached.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ListenAddresses {
+    /// The addresses of this node.
+    pub node: Vec<IpAddr>,
+    /// The group's addresses, which a node has only while it runs the primary.
+    pub group: Vec<IpAddr>,
 }
 
 impl Site {

@@ -74,7 +74,11 @@ pub(in crate::kinds) const DECLARATION: ResourceTypeInfo = ResourceTypeInfo {
             Harmless,
             "the bandwidth limit for migrations, in MiB/s",
         ),
-        optional_parameter("tls", Harmless, "if `yes`, migrations are encrypted"),
+        optional_parameter(
+            "tls",
+            Harmless,
+            "how migrations are encrypted: by default through ssh, with `yes` by QEMU, and with `no` not at all",
+        ),
         optional_parameter(
             "on_shutdown",
             Harmless,

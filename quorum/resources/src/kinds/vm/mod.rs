@@ -24,7 +24,7 @@
 //! | `stall` | a process that does not run |
 //! | `notes` | the state that a guest's workers share on this host |
 //! | `guest` | the resource |
-//! | `steps`, `send`, `move_obstacle` | the steps of a live migration |
+//! | `steps`, `send`, `tunnel`, `move_obstacle` | the steps of a live migration |
 //!
 //! Invariants:
 //! * the guest is transient, so libvirt neither starts nor restarts it;
@@ -60,6 +60,7 @@ mod settings;
 mod stall;
 mod steps;
 mod storage;
+mod tunnel;
 mod virsh;
 mod xml;
 

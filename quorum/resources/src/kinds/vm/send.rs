@@ -9,6 +9,8 @@
 use super::Machine;
 use super::notes::Sent;
 use super::records::StatusFileWatch;
+use super::settings::Encryption;
+use super::tunnel::Tunnel;
 use super::virsh::Virsh;
 use crate::kinds::Trouble;
 use crate::kinds::subprocess::{Subprocess, TimeoutAction};
@@ -148,28 +150,34 @@ impl Machine {
     /// nodes. Once it has exited, the migration can therefore no longer terminate the local guest.
     fn migrate_task(&self, updates: Sender<MigrationUpdate>) -> impl FnOnce() + Send + use<> {
         let (virsh, is_shared) = (self.virsh.clone(), self.settings.is_shared);
-        let (uri, stream) = (
-            self.target_uri(),
-            format!("tcp://{}", self.target_address()),
-        );
+        let (uri, direct) = (self.target_uri(), self.target_address());
         let within = self.settings.migration_max + ABORT_TIMEOUT;
         let bandwidth = self.settings.bandwidth.map(|limit| limit.to_string());
-        let tls = self
-            .settings
-            .has_tls
-            .then(|| self.parameter(TARGET).to_owned());
+        let (encryption, target) = (self.settings.encryption, self.parameter(TARGET).to_owned());
+        let tunnel = Tunnel::of(&uri).filter(|_| encryption == Encryption::Tunnel);
+        let place = self.place.clone();
+        let name = format!("{} {}", place.group, self.migration_id());
         move || {
-            let mut options = vec!["--live", "--suspend", "--abort-on-error", "--auto-converge"];
-            options.extend(["--desturi", &uri, "--migrateuri", &stream]);
-            options.extend(bandwidth.iter().flat_map(|limit| ["--bandwidth", limit]));
-            options.extend(
-                tls.iter()
-                    .flat_map(|node| ["--tls", "--tls-destination", node]),
-            );
-            options.extend(is_shared.then_some("--unsafe"));
-            let _has_left = updates.send(MigrationUpdate::Ended(
-                virsh.run_on_guest_within("migrate", &options, within),
-            ));
+            let migrate = |stream: &str, more: &[&str]| {
+                let stream = format!("tcp://{stream}");
+                let mut options =
+                    vec!["--live", "--suspend", "--abort-on-error", "--auto-converge"];
+                options.extend(["--desturi", &uri, "--migrateuri", &stream]);
+                options.extend(bandwidth.iter().flat_map(|limit| ["--bandwidth", limit]));
+                options.extend(is_shared.then_some("--unsafe"));
+                virsh.run_on_guest_within("migrate", &[&options, more].concat(), within)
+            };
+            let ended = match tunnel {
+                Some(tunnel) => tunnel.carry(&place, &name, |end| {
+                    migrate(
+                        &end.to_string(),
+                        &["--listen-address", &end.ip().to_string()],
+                    )
+                }),
+                None if encryption == Encryption::None => migrate(&direct, &[]),
+                None => migrate(&direct, &["--tls", "--tls-destination", &target]),
+            };
+            let _has_left = updates.send(MigrationUpdate::Ended(ended));
         }
     }
 

@@ -56,11 +56,19 @@ pub(super) struct Settings {
     pub(super) migration_max: Duration,
     /// The migration bandwidth limit in MiB/s.
     pub(super) bandwidth: Option<u64>,
-    pub(super) has_tls: bool,
+    pub(super) encryption: Encryption,
 }
 
 fn invalid<T>(why: String) -> Result<T, Trouble> {
     Err(Trouble(why))
+}
+
+/// How the memory of a migrating guest is protected.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Encryption {
+    Tunnel,
+    Tls,
+    None,
 }
 
 impl Settings {
@@ -130,7 +138,12 @@ impl Settings {
             uri: uri.to_owned(),
             migration_max: Duration::from_secs(seconds.unwrap_or(DEFAULT_MIGRATE_TIMEOUT_S)),
             bandwidth: number("bandwidth", "MiB/s", 1 << 20)?,
-            has_tls: flag("tls", false)?,
+            encryption: match given("tls") {
+                None if uri.starts_with("qemu+ssh:") => Encryption::Tunnel,
+                // Plain TCP for libvirt declares the network trusted.
+                _ if flag("tls", !uri.starts_with("qemu+tcp:"))? => Encryption::Tls,
+                _ => Encryption::None,
+            },
         })
     }
 

@@ -119,7 +119,7 @@ impl Writer {
         self.send_order(WriterOrder::Job(job));
     }
 
-    /// Appends the records in order. [`DiskUpdate::Durable`] reports how far they are durable.
+    /// Appends the records in order. [`LogUpdate::Durable`] reports how far they are durable.
     pub fn append(&self, records: Vec<Record>) {
         self.perform(LogJob::Append(records));
     }

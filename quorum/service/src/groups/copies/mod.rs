@@ -34,17 +34,18 @@ use quorum_core::change::Verb;
 use quorum_core::copies::{
     MoveLosses, Proposal, RemoteDataPresence, ReplicationContext, may_lose_partition,
 };
+use quorum_core::disks::encryption::named_key;
 use quorum_core::ids::{Incarnation, NodeNumber, Position};
 use quorum_core::kinds::TypeFacts;
 use quorum_core::node::{Answer, ServicePart, ServiceRequests};
 use quorum_core::views::{self, Group};
 use quorum_core::{Instant, SharedMap};
 use quorum_resources::kinds::Place;
-use quorum_resources::kinds::standby::{Peer, Site};
+use quorum_resources::kinds::standby::{ListenAddresses, Peer, PeerSecret, Site};
 use replica::one_line;
 use report::{Report, Reports};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 use worker_input::{WorkerInput, WorkerMessage};
@@ -102,6 +103,11 @@ pub(crate) struct Replication {
     /// The retry state for each member whose reports are missing or outdated: the incarnation last
     /// asked, the time of the next request, and the delay after that request.
     report_requests: BTreeMap<NodeNumber, (Option<Incarnation>, Instant, Duration)>,
+}
+
+fn addresses_of(node: &views::Node) -> impl Iterator<Item = IpAddr> {
+    let addresses = node.addresses.iter().filter_map(|text| text.parse().ok());
+    addresses.map(|address: SocketAddr| address.ip())
 }
 
 impl Replication {
@@ -258,6 +264,15 @@ impl Replication {
         let first = record
             .and_then(|one| one.first_at)
             .unwrap_or(Position::START);
+        let first_level = record.map_or(cx.node.views().cluster.level, |one| one.first_level);
+        let key = named_key(cx.node.replica().database()).and_then(|id| cx.log_keys.get(id));
+        let listen_on = |resource: &views::Resource| {
+            let addresses = ListenAddresses {
+                node: addresses_of(me).collect(),
+                group: group.addresses_before(resource)?,
+            };
+            Some((resource.name.clone(), addresses))
+        };
         Some(WorkerInput {
             contents: peers.iter().map(contents).collect(),
             restored_on: peers.iter().find(is_restored).map(|one| one.name.clone()),
@@ -283,7 +298,11 @@ impl Replication {
                 is_confirmed: leading.is_some()
                     && closed.is_none()
                     && record.is_some_and(|one| one.is_current_on(&me.name)),
-                keeps_earlier_defaults: record.is_some_and(|one| one.keeps_earlier_defaults),
+                keeps_earlier_defaults: first_level < 3,
+                secret: key.map(|key| PeerSecret(key.password(&format!("copies of {name}")))),
+                listen_on: (group.replicated().filter(|_| first_level >= 7))
+                    .filter_map(listen_on)
+                    .collect(),
                 is_strict: group.replication.is_strict,
                 me: self.peer(cx, group, me, at),
                 peers,
@@ -301,8 +320,6 @@ impl Replication {
             .filter(|one| one.is_whole)
             .and_then(|one| one.follows.as_ref());
         let assignment = group.assignment.as_ref().map(|one| one.at.to_string());
-        let addresses = node.addresses.iter().filter_map(|text| text.parse().ok());
-        let addresses = addresses.map(|address: SocketAddr| address.ip());
         let views = cx.node.views();
         let is_asynchronous = group.replication.is_asynchronous(&node.name);
         let facts = report.filter(|_| node.number != cx.me);
@@ -311,7 +328,9 @@ impl Replication {
             facts: facts.map(|one| one.facts.clone()).unwrap_or_default(),
             name: node.name.clone(),
             number: node.number.0,
-            addresses: addresses.filter(|one| views.serves_cluster(*one)).collect(),
+            addresses: addresses_of(node)
+                .filter(|one| views.serves_cluster(*one))
+                .collect(),
             is_present: is_reachable
                 && !node.leaving
                 && group.has_copy_on(&node.name)

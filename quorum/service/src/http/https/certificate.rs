@@ -7,7 +7,7 @@
 
 use super::ListenSettings;
 use crate::probes::validity::Validity;
-use data_encoding::{BASE64, HEXUPPER};
+use data_encoding::HEXUPPER;
 use quorum_net::{comms, files, random};
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair};
 use rustls::pki_types::pem::PemObject;
@@ -143,24 +143,8 @@ impl Certificate {
         parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         let pair = KeyPair::generate()?;
         let issued = parameters.self_signed(&pair)?;
-        files::replace(
-            &key,
-            0o600,
-            encode_pem("PRIVATE KEY", pair.serialized_der()).as_bytes(),
-        )?;
-        files::replace(
-            &certificate,
-            0o644,
-            encode_pem("CERTIFICATE", issued.der()).as_bytes(),
-        )?;
+        files::replace(&key, 0o600, pair.serialize_pem().as_bytes())?;
+        files::replace(&certificate, 0o644, issued.pem().as_bytes())?;
         Self::read(&certificate, &key)
     }
-}
-
-fn encode_pem(label: &str, bytes: &[u8]) -> String {
-    let lines: Vec<String> = bytes.chunks(48).map(|line| BASE64.encode(line)).collect();
-    format!(
-        "-----BEGIN {label}-----\n{}\n-----END {label}-----\n",
-        lines.join("\n")
-    )
 }

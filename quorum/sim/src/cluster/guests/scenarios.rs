@@ -191,7 +191,10 @@ impl World {
         let mut world = Self::with_log(Mode::Persistent, times, &[Clock::default(); 3], log, seed);
         (world.guards, world.guests.enabled) = (guards, true);
         world.timeline = traces.then(Vec::new);
-        (1..=3).for_each(|number| world.start_again(number));
+        // The impact of each fault assumes that the first node owns the quorum disk.
+        world.start_again(1);
+        world.run(Duration::from_millis(300));
+        (2..=3).for_each(|number| world.start_again(number));
         world.run(Duration::from_secs(4));
         let resource = |name: &str| NewResource {
             name: name.into(),
@@ -287,8 +290,7 @@ fn event_counts_per_move() -> [u64; MIGRATION_CASES.len()] {
     })
 }
 
-/// Returns the number of scenarios with a guest. They are numbered after those of
-/// [`incarnations`](crate::cluster::lives).
+/// Returns the number of scenarios with a guest.
 #[must_use]
 pub fn guest_scenario_count() -> u64 {
     event_counts_per_move().iter().sum::<u64>() * FAULTS.len() as u64
@@ -309,6 +311,7 @@ pub(in crate::cluster) fn run_one_fault_scenario(
     }
     let (from, to, has_other) = MIGRATION_CASES[which];
     let mut world = World::with_guest(from, has_other, 1, guards, traces);
+    assert_eq!(world.owner(), Some(1), "the first node owns the disk");
     world.fault = Some((world.moment + moment + 1, fault));
     world.count(name);
     world.move_guest(Some(node_name(to)));
