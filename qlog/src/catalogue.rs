@@ -47,10 +47,21 @@ pub(crate) struct Catalogue {
 impl Catalogue {
     /// Returns the index of every referenced chunk.
     pub(crate) fn chunks(&self) -> impl Iterator<Item = u32> + '_ {
-        let states = self.state.iter().chain(&self.previous);
-        states
-            .chain(self.objects.values())
+        self.all_objects()
             .flat_map(|object| object.chunks.iter().map(|chunk| chunk.index))
+    }
+
+    /// Returns the index of every referenced chunk, and how many of its `size` bytes are in use.
+    pub(crate) fn chunk_fills(&self, size: u32) -> impl Iterator<Item = (u32, u32)> + '_ {
+        self.all_objects().flat_map(move |object| {
+            let chunks = object.chunks.iter().zip(0..);
+            chunks.map(move |(chunk, n)| (chunk.index, size.min(object.bytes - n * size)))
+        })
+    }
+
+    fn all_objects(&self) -> impl Iterator<Item = &Object> {
+        let states = self.state.iter().chain(&self.previous);
+        states.chain(self.objects.values())
     }
 
     pub(crate) fn emit(&self) -> Vec<u8> {

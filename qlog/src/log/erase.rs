@@ -8,7 +8,7 @@ use crate::ids::{Generation, Lsn};
 use crate::segment::ShadowHead;
 use crate::storage::Storage;
 use crate::words::round_up;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// The most bytes that one step reads and overwrites.
@@ -65,7 +65,9 @@ impl<S: Storage> Log<S> {
     fn free_places(&self) -> Vec<Place> {
         let layout = self.layout();
         let (format, block) = (layout.format(), layout.block());
-        let taken = BTreeSet::from_iter(self.lock_roots().catalogue.chunks());
+        let chunk_bytes = u64::from(format.chunk_bytes);
+        let filled =
+            BTreeMap::from_iter(self.lock_roots().catalogue.chunk_fills(format.chunk_bytes));
         let state = self.lock();
         let mut places = Vec::new();
         let mut add = |range: Range<u64>, keeps| {
@@ -83,14 +85,15 @@ impl<S: Storage> Log<S> {
             let end = used.map_or(0, |(_, end)| round_up(end, block));
             add(segment + end..segment + format.segment_bytes, None);
         }
-        for index in (0..format.chunks).filter(|index| !taken.contains(index)) {
-            let (start, bytes) = (layout.chunk(index), u64::from(format.chunk_bytes));
+        for index in 0..format.chunks {
+            let used = filled
+                .get(&index)
+                .map_or(0, |bytes| round_up((*bytes).into(), block));
+            let range = layout.chunk(index) + used..layout.chunk(index) + chunk_bytes;
             match places.last_mut() {
-                Some(last) if last.range.end == start => last.range.end += bytes,
-                Some(_) | None => places.push(Place {
-                    range: start..start + bytes,
-                    keeps: None,
-                }),
+                Some(last) if last.range.end == range.start => last.range.end = range.end,
+                Some(_) | None if range.is_empty() => {}
+                Some(_) | None => places.push(Place { range, keeps: None }),
             }
         }
         places
