@@ -1,12 +1,12 @@
 //! The messages that nodes exchange over their reliable connections.
 
 use super::{Reports, StateVersion};
+use crate::change::Verb;
 use crate::database::{Refusal, RequestIdentity};
 use crate::ids::{Incarnation, NodeNumber, Position, RequestId};
 use crate::level::Level;
 use crate::update::{Bytes, ReplicationMessage, Snapshot};
-use crate::views::Cluster;
-use crate::views::DiskPlace;
+use crate::views::{Cluster, DiskPlace, is_password_name};
 use crate::wire;
 use minicbor::{Decode, Encode};
 use std::collections::BTreeMap;
@@ -246,11 +246,14 @@ pub struct Request {
 }
 
 impl Request {
-    /// Returns what the log records of the request: its id, and at level 6 a checksum of the
-    /// requester and the change. That would reveal four bytes of a password to the quorum disks.
+    /// Returns what the log records of the request: its id, and a checksum of the requester and the
+    /// change. There is none where the quorum disks could use it to guess an encrypted value.
     #[must_use]
-    pub(crate) fn identity(&self, cluster: &Cluster) -> RequestIdentity {
-        if cluster.has_level(Level::SEVEN) {
+    pub(crate) fn identity(&self, cluster: &Cluster, verb: Option<&Verb>) -> RequestIdentity {
+        // Every verb spells out the names of the settings that it changes.
+        let may_be_private = matches!(verb, Some(Verb::RecordFiles { .. }))
+            || is_password_name(&String::from_utf8_lossy(&self.change));
+        if may_be_private && cluster.has_level(Level::SEVEN) {
             let (id, content) = (self.id, RequestIdentity::UNCHECKED);
             return RequestIdentity { id, content };
         }

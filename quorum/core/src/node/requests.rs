@@ -473,7 +473,7 @@ impl Node {
         let outdated = verb
             .zip(consent)
             .and_then(|(verb, consent)| self.consent_refusal(reply_to.node, verb, consent));
-        let asked = request.identity(&self.views().cluster);
+        let asked = request.identity(&self.views().cluster, verb);
         let caller = self.requests.register_caller(reply_to, request.everywhere);
         let Some(ordering) = self.local_replica.ordering() else {
             let why = String::from("this node is not the owner");
