@@ -177,7 +177,7 @@ fn leave_as_advised(world: &World) {
 }
 
 #[test]
-fn a_rejected_node_leaves_as_advised_and_keeps_only_its_stored_secret() {
+fn a_node_that_all_others_reject_leaves_as_advised_and_deletes_its_secret() {
     let mut world = evict_unnoticed();
     let _address = world.stop_disk();
     let _service = world.serve("b");
@@ -187,7 +187,11 @@ fn a_rejected_node_leaves_as_advised_and_keeps_only_its_stored_secret() {
     }
     assert_eq!(files_with(&world.file("b/run"), "hunter-1").len(), 1);
     leave_as_advised(&world);
-    wait_for_only_value(&world, "b", "hunter-1");
+    until("the stored secret to be deleted", || {
+        files_with(&world.file("b"), "hunter-1")
+            .is_empty()
+            .then_some(())
+    });
 }
 
 #[test]

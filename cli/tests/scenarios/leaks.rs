@@ -4,12 +4,19 @@ use crate::curl::unix_socket_request;
 use crate::fixtures::access::{grant_token, open_https_access, with_token};
 use crate::fixtures::secrets::{files_with, set};
 use crate::fixtures::witness::{join_witness, two_nodes, wait_for_voters};
+use crate::namespace::shell;
 use crate::world::{World, until};
+use nix::sched::{CloneFlags, unshare};
+use nix::sys::socket::sockopt::RcvBufForce;
+use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, setsockopt, socket};
 use quorum_api::requests::{Method, ROUTES};
 use std::fs;
+use std::io::Read;
+use std::net::UdpSocket;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use std::sync::{Arc, Mutex};
 
 const STRANGER: u32 = 65533;
 const SERVICE_USER: u32 = 65534;
@@ -39,15 +46,15 @@ fn plant(world: &World) {
     ] {
         world.run_line("a", line).done();
     }
-    // These fail, so that their messages are searched too.
+    // What these start fails, so that their messages are searched too.
     for line in [
-        "roll start --yes --wait 0 --check 'true MARKrollcheck' -- false MARKroll",
         "resource set url.service check=http://127.0.0.1:1/up?key=MARKurl check_text=MARKtext --wait 0",
-        "resource set program.service 'check=false MARKcheck' --wait 0",
+        "resource set program.service 'check=false MARKcheck' check_interval_s=1 --wait 0",
         "group create failing --wait 0 -- false MARKfailing",
         "group create absent --wait 0 -- /nonexistent MARKabsent",
+        "roll start --yes --detach --check 'true MARKrollcheck' -- false MARKroll",
     ] {
-        world.run_line("a", line);
+        world.run_line("a", line).done();
     }
     until("the file to be stored", || {
         files_with(&world.file("b/state/database"), "MARKfile").pop()
@@ -68,16 +75,41 @@ fn read_everything(request: impl Fn(&str) -> Command) -> String {
     answers.collect()
 }
 
+/// Moves this thread into a network namespace of its own, and records the traffic there.
+fn capture_traffic() -> Arc<Mutex<Vec<u8>>> {
+    unshare(CloneFlags::CLONE_NEWNET).unwrap();
+    shell("ip link set lo up");
+    let all = SockProtocol::EthAll;
+    let tap = socket(
+        AddressFamily::Packet,
+        SockType::Raw,
+        SockFlag::SOCK_CLOEXEC,
+        all,
+    )
+    .unwrap();
+    setsockopt(&tap, RcvBufForce, &(64 << 20)).unwrap();
+    let traffic = Arc::new(Mutex::new(Vec::new()));
+    let (mut tap, wanted) = (fs::File::from(tap), Arc::downgrade(&traffic));
+    std::thread::spawn(move || {
+        let mut frame = vec![0; 1 << 17];
+        while let (Ok(length), Some(traffic)) = (tap.read(&mut frame), wanted.upgrade()) {
+            traffic.lock().unwrap().extend(&frame[..length]);
+        }
+    });
+    traffic
+}
+
 fn markers_in(text: &str) -> Vec<&str> {
     let context = |(at, _)| text.get(at - 60.min(at)..(at + 20).min(text.len()));
     text.match_indices("MARK").filter_map(context).collect()
 }
 
 #[test]
-fn no_secret_reaches_a_user_a_token_the_report_or_a_quorum_disk() {
+fn no_secret_reaches_a_user_a_token_the_report_the_network_or_a_quorum_disk() {
     if !nix::unistd::geteuid().is_root() {
         return test_support::skip("it needs root");
     }
+    let traffic = capture_traffic();
     let world = two_nodes();
     join_witness(&world, "c", &world.invite("a", &["--witness"])).done();
     wait_for_voters(&world, "a", &["a", "b", "c"]);
@@ -86,7 +118,8 @@ fn no_secret_reaches_a_user_a_token_the_report_or_a_quorum_disk() {
     plant(&world);
     world.wait_for_event("a", "roll");
     until("a check to fail", || {
-        world.text("a", "events").contains("check").then_some(())
+        let why = world.text("a", "why program");
+        why.contains("health check").then_some(())
     });
 
     let as_user = |uid| {
@@ -128,6 +161,17 @@ fn no_secret_reaches_a_user_a_token_the_report_or_a_quorum_disk() {
             "{marker} was not planted"
         );
     }
+
+    // The capture must see plain text, and all that was sent before it.
+    let probe = UdpSocket::bind("127.0.0.1:0").unwrap();
+    probe
+        .send_to(b"end of test", probe.local_addr().unwrap())
+        .unwrap();
+    let traffic = until("the capture to be complete", || {
+        let traffic = String::from_utf8_lossy(&traffic.lock().unwrap()).into_owned();
+        traffic.contains("end of test").then_some(traffic)
+    });
+    assert!(!traffic.contains("MARK"), "{:?}", markers_in(&traffic));
 
     for disk in ["a/state/quorum-disk", "b/state/quorum-disk", "c"].map(|it| world.file(it)) {
         until("the change", || {

@@ -1,7 +1,7 @@
 //! Changes of the database as sentences: "root@a stopped web".
 //!
 //! The log records what changed, not which command changed it. This module therefore infers the
-//! verb from the changed keys. It never prints parameter values, because they may be secret.
+//! verb from the changed keys. It prints no parameter, and only the harmless part of a setting.
 
 use quorum_core::change::ADMISSION_REASON;
 use quorum_core::database::{Effect, Value};
@@ -292,16 +292,17 @@ impl Changes<'_> {
         if self.deletes_object() {
             return format!("removed {object}");
         }
-        let is_setting = |field: &str| {
-            form_of(&format!("{kind}/{name}/{field}"))
-                .is_some_and(|one| one.by == FieldWriter::People)
-        };
-        let settings = self.0.iter().filter_map(|change| match change {
-            (names, _) if names.len() > 1 => Some(names.join("/")),
-            (names, _) if !is_setting(names[0]) => None,
-            (names, _) if names[0] == "to" => Some("the recipient".to_owned()),
-            (names, Some(value)) => Some(format!("{}={value}", names[0])),
-            (names, None) => Some(format!("{}=(default)", names[0])),
+        let settings = self.0.iter().filter_map(|(names, value)| {
+            let [field] = names[..] else {
+                return Some(names.join("/"));
+            };
+            let declared = form_of(&format!("{kind}/{name}/{field}"));
+            let declared = declared.filter(|one| one.by == FieldWriter::People)?;
+            let Some(value) = value else {
+                return Some(format!("{field}=(default)"));
+            };
+            let concealed = declared.form.content().conceal_value(value, "…");
+            Some(format!("{field}={}", concealed.as_ref().unwrap_or(value)))
         });
         let settings: Vec<String> = settings.collect();
         if settings.is_empty() {
