@@ -251,6 +251,7 @@ fn commits_continue_exactly_once_after_a_cut_path() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn leader_that_cannot_write_steps_down() {
     let disk = Disk::new().unwrap();
     let leader = ok(node(&disk, 1).campaign());
@@ -265,6 +266,7 @@ fn leader_that_cannot_write_steps_down() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn campaign_outlasts_a_power_loss() {
     let disk = Arc::new(Disk::new().unwrap());
     let election = node(&disk, 1);
@@ -298,6 +300,7 @@ fn dropped_campaign_withdraws_even_if_it_has_won() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dropped_leader_that_found_the_disk_reserved_leaves_it_so() {
     let disk = Disk::new().unwrap();
     ok(ok(node(&disk, 1).campaign()).resign());
@@ -318,6 +321,7 @@ fn dropped_leader_that_found_the_disk_reserved_leaves_it_so() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn leader_that_is_not_fed_or_whose_state_panics_loses_the_lead() {
     let disks = [Disk::new().unwrap(), Disk::new().unwrap()];
     let watched = disks[0]
@@ -371,6 +375,7 @@ fn other_cluster_software_beside_the_log_needs_consent() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn log_that_has_vanished_is_not_created_again() {
     let disk = Disk::new().unwrap();
     let creator = node(&disk, 1);
@@ -453,6 +458,7 @@ fn observers_share_one_connection() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn closures_fail_alone_and_a_resignation_stores_all_earlier_commits() {
     let disk = Disk::new().unwrap();
     let leader = Arc::new(ok(node(&disk, 1).campaign()));
@@ -569,6 +575,7 @@ impl State for Hanging {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hung_replay_fails_and_gives_the_disk_up() {
     let disk = Disk::new().unwrap();
     let leader = ok(node(&disk, 1).campaign());

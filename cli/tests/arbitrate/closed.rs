@@ -72,6 +72,7 @@ fn every_later_owner_stops_cleanly_and_leaves_the_disk_reserved() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restarted_holder_that_withdraws_leaves_the_disk_reserved() {
     retry_if_late(|| {
         let world = World::new();
@@ -106,6 +107,7 @@ fn a_successor_that_cannot_write_its_mark_leaves_the_disk_reserved() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_command_that_disk_show_prints_frees_the_disk() {
     for (node, is_holder) in [(2, true), (3, false)] {
         retry_if_late(|| {
@@ -150,6 +152,7 @@ fn a_start_that_the_reservation_refuses_names_an_option_that_works() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_live_owner_with_slower_times_is_neither_cleared_nor_evicted() {
     retry_if_late(|| {
         let world = World::new();
@@ -179,6 +182,7 @@ fn a_live_owner_with_slower_times_is_neither_cleared_nor_evicted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_option_shortens_the_times_in_the_log() {
     retry_if_late(|| {
         let world = World::new();

@@ -74,6 +74,7 @@ fn stop_sends_sigterm_and_keeps_the_command_status() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn stop_while_settling_skips_the_command_and_leaves_the_disk_reserved() {
     retry_if_late(|| {
         let world = World::new();
@@ -502,6 +503,7 @@ fn suspended_owner_loses_its_command_before_takeover_and_exits_106() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_command_that_hands_its_work_to_a_daemon_is_refused() {
     retry_if_late(|| {
         let world = World::new();

@@ -237,6 +237,7 @@ fn election_is_parked_once_the_program_drops_its_leader() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn election_whose_program_keeps_its_leader_is_challenged_in_full() {
     assert_eq!(hand_lead_over(|leader| leader), "takeover");
 }

@@ -227,6 +227,7 @@ fn every_line_matches_its_schema() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_demo_passes_its_own_checks_and_leaves_nothing_behind() {
     retry_if_late(|| {
         let world = World::new();

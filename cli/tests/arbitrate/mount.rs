@@ -129,6 +129,7 @@ impl Drop for Container {
 }
 
 #[test]
+#[ignore = "slow"]
 fn owner_mounts_after_winning_and_unmounts_on_release_or_loss() {
     with_volume(|world, volume| {
         start_and_stop(world, volume);
@@ -151,6 +152,7 @@ fn owner_mounts_after_winning_and_unmounts_on_release_or_loss() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mount_in_another_namespace_blocks_release_and_names_the_process() {
     with_volume(|world, volume| {
         let mut qctl = start(world, volume);
@@ -202,6 +204,7 @@ fn busy_file_system_is_shut_down_on_loss_and_blocks_contending() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn manual_unmount_is_not_an_error() {
     with_volume(|world, volume| {
         let mut qctl = volume.arbitrate(world, &[], &["sleep", "600"]);
@@ -218,6 +221,7 @@ fn manual_unmount_is_not_an_error() {
 
 /// The arbiter releases the disk automatically while the file system is being mounted.
 #[test]
+#[ignore = "slow"]
 fn watchdog_failure_leaves_nothing_mounted() {
     with_volume(|world, volume| {
         let options = ["--takeover=8s", "--watchdog=/dev/null"];
@@ -233,6 +237,7 @@ fn watchdog_failure_leaves_nothing_mounted() {
 
 /// `--again` shuts a busy file system down, which would discard what the command wrote last.
 #[test]
+#[ignore = "slow"]
 fn hand_over_of_a_busy_file_system_keeps_unsynced_writes() {
     with_volume(|world, volume| {
         let mut owner = volume.arbitrate(world, &["--again"], &["sleep", "600"]);
@@ -322,6 +327,7 @@ fn leave_orphan(world: &World, volume: &Volume) -> Option<i32> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn next_start_shuts_down_and_detaches_the_mount_of_a_killed_owner() {
     with_volume(|world, volume| {
         let owner = start_idle(world, volume);
@@ -347,6 +353,7 @@ fn next_start_shuts_down_and_detaches_the_mount_of_a_killed_owner() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn next_start_ends_the_old_command_but_only_in_the_recorded_cgroup() {
     with_volume(|world, volume| {
         let Some(orphan) = leave_orphan(world, volume) else {
@@ -374,6 +381,7 @@ fn next_start_ends_the_old_command_but_only_in_the_recorded_cgroup() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn line_that_is_typed_twice_leaves_the_owner_alone() {
     with_volume(|world, volume| {
         let mut owner = start(world, volume);
@@ -391,6 +399,7 @@ fn line_that_is_typed_twice_leaves_the_owner_alone() {
 type Change<'a> = &'a dyn Fn(&World, &Volume);
 
 #[test]
+#[ignore = "slow"]
 fn next_start_leaves_a_mount_alone_that_is_not_the_recorded_one() {
     let run = |command: &mut Command| assert!(command.status().unwrap().success());
     let mount_by_hand = |_: &World, volume: &Volume| {
@@ -423,6 +432,7 @@ fn next_start_leaves_a_mount_alone_that_is_not_the_recorded_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn kill_before_the_mount_is_recorded_leaves_nothing_mounted() {
     with_volume(|world, volume| {
         let mut first = start(world, volume);
@@ -446,6 +456,7 @@ fn kill_before_the_mount_is_recorded_leaves_nothing_mounted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn keeper_shuts_down_the_file_system_of_a_killed_owner() {
     with_volume(|world, volume| {
         let owner = start(world, volume);
@@ -459,6 +470,7 @@ fn keeper_shuts_down_the_file_system_of_a_killed_owner() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn keeper_leaves_another_mount_in_the_same_place_alone() {
     with_volume(|world, volume| {
         let mut owner = volume.arbitrate(world, &[], &["sleep", "600"]);
@@ -488,6 +500,7 @@ fn device_that_the_reservation_does_not_protect_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unprotected_device_that_appears_after_the_start_is_not_mounted() {
     with_volume(|world, volume| {
         let mut owner = world.start(2, &[], &[]);
@@ -515,6 +528,7 @@ fn until_mount_rehearsal(qctl: &mut RunningProcess) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn waiting_host_reports_what_it_could_not_mount() {
     with_volume(|world, volume| {
         let mut owner = world.start(2, &[], &[]);
@@ -538,6 +552,7 @@ fn waiting_host_reports_what_it_could_not_mount() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ntfs_is_mounted_by_whichever_driver_the_host_has() {
     with_volume(|world, volume| {
         let made = Command::new("mkntfs")

@@ -24,6 +24,7 @@ fn assert_contender_is_refused(world: &World, log: &str, words: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn log_is_moved_only_from_a_stopped_owner_and_the_old_one_is_refused() {
     let world = World::new();
     let operator = Operator(&world);
@@ -60,6 +61,7 @@ fn log_is_moved_only_from_a_stopped_owner_and_the_old_one_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn interrupted_move_is_finished_without_overwriting_the_copy() {
     let world = World::new();
     let operator = Operator(&world);

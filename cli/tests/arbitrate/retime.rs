@@ -152,6 +152,7 @@ fn plan_changes_nothing_and_names_the_next_step() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn live_owner_keeps_the_disk_and_paused_contenders_are_refused() {
     let world = World::new();
     let operator = Operator(&world);
@@ -188,6 +189,7 @@ fn live_owner_keeps_the_disk_and_paused_contenders_are_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn command_that_is_killed_after_the_relabelling_is_finished_on_another_host() {
     let world = World::new();
     let operator = Operator(&world);
@@ -210,6 +212,7 @@ fn command_that_is_killed_after_the_relabelling_is_finished_on_another_host() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn log_without_times_in_a_file_gets_them_from_the_parked_key() {
     let world = World::new();
     let operator = Operator(&world);
@@ -224,6 +227,7 @@ fn log_without_times_in_a_file_gets_them_from_the_parked_key() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn scsi2_disk_is_released_after_the_relabelling() {
     let world = World::new();
     let operator = Operator(&world);
@@ -280,6 +284,7 @@ fn disk_without_a_key_of_the_contenders_is_refused() {
 
 /// Such a log looks like one on a LUN of its own, whose owner holds another disk.
 #[test]
+#[ignore = "slow"]
 fn claimed_log_on_a_free_disk_needs_that_disk_named() {
     let world = World::new();
     let operator = Operator(&world);
@@ -296,6 +301,7 @@ fn claimed_log_on_a_free_disk_needs_that_disk_named() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn log_without_times_needs_the_mode_and_times_of_a_scsi2_owner() {
     let world = World::new();
     let operator = Operator(&world);
@@ -337,6 +343,7 @@ fn log_that_admits_any_cluster_gets_only_a_given_or_confirmed_name() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn paused_owner_that_has_the_log_file_open_must_be_ended() {
     let world = World::new();
     let operator = Operator(&world);

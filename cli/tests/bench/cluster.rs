@@ -19,6 +19,7 @@ fn refusals(folder: &Folder) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_cause_is_measured_without_the_hosts_own_cluster() {
     let folder = Folder::for_quorum_disks();
     let output = Command::new(env!("CARGO_BIN_EXE_qctl"))

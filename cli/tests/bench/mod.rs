@@ -56,6 +56,7 @@ fn series<'a>(outcome: &'a Value, name: &str) -> &'a Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn failover_bench_measures_every_cause_and_writes_html() {
     let folder = Folder::for_quorum_disks();
     let page = folder.0.join("page.html");
@@ -102,6 +103,7 @@ fn failover_bench_measures_every_cause_and_writes_html() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn arbitration_bench_reports_commands_and_defender_cost() {
     let folder = Folder::for_quorum_disks();
     let lines = folder.run_for_documents(&[

@@ -10,6 +10,7 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
 #[test]
+#[ignore = "slow"]
 fn token_allows_only_requests_within_its_rights() {
     let world = World::cluster(&["a", "b"]);
     world.create_workload("a", "web").done();

@@ -7,6 +7,7 @@ use crate::fixtures::path_health::until_healthy;
 use crate::world::{Target, World, until};
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_without_aptpl_survives_a_power_loss_and_fails_over() {
     let world = World::new();
     let weak = serve_without_aptpl(&world, "weak", ANY_PORT);
@@ -29,6 +30,7 @@ fn a_cluster_without_aptpl_survives_a_power_loss_and_fails_over() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_disk_with_neither_abort_nor_reset_needs_consent() {
     let world = World::new();
     let [lacking, no_abort, no_reset] = ["no-barrier", "no-abort", "no-reset"].map(|quirk| {
@@ -72,6 +74,7 @@ fn hand_over_without_consent(world: &World, disk: &Target) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stored_cluster_without_a_barrier_is_degraded_until_that_is_accepted() {
     let world = World::new();
     let disk = Target::serve_with(&world.file("q"), ANY_PORT, &["--behaviour=no-barrier"]);
@@ -102,6 +105,7 @@ fn a_stored_cluster_without_a_barrier_is_degraded_until_that_is_accepted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_disk_that_only_lacks_the_reset_needs_no_consent() {
     let world = World::new();
     let disk = Target::serve_with(&world.file("q"), ANY_PORT, &["--behaviour=no-reset"]);

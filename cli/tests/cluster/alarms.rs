@@ -6,6 +6,7 @@ use crate::fixtures::health::wait_for_summary;
 use crate::world::World;
 
 #[test]
+#[ignore = "slow"]
 fn an_alert_waits_for_its_url_file() {
     let world = World::cluster(&["a", "b"]);
     let (url, posted) = start_mock_chat_server("127.0.0.1:0");

@@ -5,6 +5,7 @@ use crate::fixtures::another_disk::kill;
 use crate::world::{World, until};
 
 #[test]
+#[ignore = "slow"]
 fn cluster_moves_to_another_disk_while_groups_run() {
     let mut world = World::cluster(&["a", "b", "c"]);
     world.create_workload("a", "web").done();

@@ -39,6 +39,7 @@ fn machines_join_and_a_group_moves_between_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn boot_script_does_not_undo_a_cluster_stop() {
     let world = World::cluster(&["a"]);
     world.create_workload("a", "web").done();

@@ -49,6 +49,7 @@ fn the_disk_is_reserved_until_the_group_stops() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lost_holder_keeps_the_disk_reserved_over_a_rename_and_a_delete() {
     unshare_mounts();
     let world = World::cluster(&["a", "b"]);
@@ -167,6 +168,7 @@ fn time_to_take_many_disks() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_data_disk_without_aptpl_needs_consent() {
     unshare_mounts();
     let world = World::cluster(&["a"]);

@@ -5,6 +5,7 @@ use crate::fixtures::destroying::assert_destroyed;
 use crate::world::{World, until};
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_is_off_must_be_evicted_first() {
     let world = World::cluster(&["a", "b"]);
     world
@@ -27,6 +28,7 @@ fn a_node_that_is_off_must_be_evicted_first() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_disk_whose_log_is_unreadable_stays_reserved() {
     let world = World::new();
     // The owner's SCSI-2 reservation hides the log from the command.

@@ -5,6 +5,7 @@ use crate::fixtures::disk_sets::{get_shop_value, set_shop_value, until_owner};
 use crate::world::{Target, World};
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_begins_on_three_disks_and_starts_again_on_any_two() {
     let world = World::new();
     let [second, third] = ["second", "third"].map(|name| world.serve_another_disk(name));

@@ -4,6 +4,7 @@ use crate::fixtures::episodes::{add_alert, alerts_until};
 use crate::world::World;
 
 #[test]
+#[ignore = "slow"]
 fn a_power_cut_is_reported_on_return() {
     let world = World::cluster(&["a"]);
     let posted = add_alert(&world, "conditions");

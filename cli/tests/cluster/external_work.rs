@@ -79,6 +79,7 @@ fn wait_for_pause(world: &World, host: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn xen_domain_is_paused_without_a_lease_and_runs_again_with_one() {
     let Some(world) = cluster_with_domain(&["a"]) else {
         return;
@@ -90,6 +91,7 @@ fn xen_domain_is_paused_without_a_lease_and_runs_again_with_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn adding_a_xen_domain_warns_that_it_is_experimental() {
     let Some(world) = cluster_with_domain(&["a"]) else {
         return;
@@ -104,6 +106,7 @@ fn adding_a_xen_domain_warns_that_it_is_experimental() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn xen_domain_never_resumes_after_a_failover() {
     let Some(world) = cluster_with_domain(&["a", "b"]) else {
         return;

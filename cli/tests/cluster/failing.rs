@@ -3,6 +3,7 @@
 use crate::world::{World, until};
 
 #[test]
+#[ignore = "slow"]
 fn a_group_of_a_dead_node_runs_elsewhere_and_never_twice() {
     let world = World::cluster(&["a", "b"]);
     world.create_workload("a", "web").done();

@@ -61,6 +61,7 @@ fn forward_requests(
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_idle_owner_whose_large_writes_fail_gives_way() {
     // An owner gives way only after several leases.
     use_default_profile();

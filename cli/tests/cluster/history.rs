@@ -3,6 +3,7 @@
 use crate::fixtures::history::{cluster_with_web_on_a, wait_for_entry};
 
 #[test]
+#[ignore = "slow"]
 fn power_loss_of_the_whole_cluster_is_an_upper_bound() {
     let world = cluster_with_web_on_a();
     world.until_stored("a");

@@ -10,6 +10,7 @@ use std::process::{Command, Stdio};
 const RESERVED_SIGNALS: u64 = 0b11 << 31;
 
 #[test]
+#[ignore = "slow"]
 fn children_inherit_no_signal_umask_or_descriptor() {
     let world = World::cluster(&["a"]);
     world.kill_host("a");

@@ -12,6 +12,7 @@ fn wait_for_cause(world: &World, cause: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn history_distinguishes_a_stall_from_a_restart() {
     // This test waits for several leases.
     use_default_profile();

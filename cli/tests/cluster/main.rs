@@ -3,7 +3,7 @@
 //!
 //! No test asserts a duration. Each waits for a condition, and gives up only after a minute.
 //!
-//! This target has a quick test of each feature, and `scenarios` has the others.
+//! This target has the first tests of each feature, and `scenarios` has the others.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -20,6 +20,7 @@ fn keep_file_system_busy(world: &World) -> Child {
 }
 
 #[test]
+#[ignore = "slow"]
 fn busy_mount_is_cleared_on_timeout_without_affecting_other_groups() {
     unshare_mounts();
     let world = World::cluster(&["a"]);
@@ -53,6 +54,7 @@ fn busy_mount_is_cleared_on_timeout_without_affecting_other_groups() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unfenced_file_system_is_unmounted_before_the_next_node_mounts_it() {
     unshare_mounts();
     let world = World::cluster(&["a", "b"]);

@@ -4,6 +4,7 @@
 use crate::world::World;
 
 #[test]
+#[ignore = "slow"]
 fn node_set_returns_only_after_the_own_service_has_restarted() {
     let world = World::cluster(&["a"]);
     let address = world.address("b");

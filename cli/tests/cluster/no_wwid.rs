@@ -41,6 +41,7 @@ fn until_reported(world: &World, reason: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_on_a_disk_without_a_wwid_is_healthy_and_fails_over() {
     let world = World::new();
     let disk = serve_unnamed(&world, "unnamed");
@@ -55,6 +56,7 @@ fn a_cluster_on_a_disk_without_a_wwid_is_healthy_and_fails_over() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_standby_whose_name_leads_to_another_disk_is_reported_and_never_reserves_it() {
     let world = World::new();
     let (disk, other) = (serve_unnamed(&world, "q"), serve_unnamed(&world, "other"));
@@ -64,6 +66,7 @@ fn a_standby_whose_name_leads_to_another_disk_is_reported_and_never_reserves_it(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_standby_with_an_outdated_copy_is_reported_and_never_reserves_it() {
     let world = World::new();
     let disk = serve_unnamed(&world, "q");
@@ -76,6 +79,7 @@ fn a_standby_with_an_outdated_copy_is_reported_and_never_reserves_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_standby_never_reserves_a_copy_that_has_every_change() {
     let world = World::new();
     let disk = serve_unnamed(&world, "q");
@@ -121,6 +125,7 @@ fn the_check_tests_a_disk_without_a_wwid_only_against_itself() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copy_is_still_known_after_a_restart() {
     let world = World::new();
     let disk = serve_unnamed(&world, "q");

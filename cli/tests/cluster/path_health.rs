@@ -3,6 +3,7 @@
 use crate::fixtures::path_health::{cluster_with_cables, until_all_report, until_healthy};
 
 #[test]
+#[ignore = "slow"]
 fn a_restarted_node_learns_of_a_lost_path_and_a_retired_one_is_no_fault() {
     let (world, _, cables) = cluster_with_cables();
     cables[0].pull();

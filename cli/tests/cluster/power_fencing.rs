@@ -6,6 +6,7 @@ use crate::world::until;
 use std::fs;
 
 #[test]
+#[ignore = "slow"]
 fn a_node_is_switched_off_and_on_again() {
     let world = cluster_without_b();
     world

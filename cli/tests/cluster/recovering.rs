@@ -4,6 +4,7 @@ use crate::fixtures::admission::wait_for_owner;
 use crate::world::{World, until};
 
 #[test]
+#[ignore = "slow"]
 fn recovery_on_another_disk_requires_confirmation() {
     let world = World::cluster(&["a"]);
     world.kill_host("a");
@@ -22,6 +23,7 @@ fn recovery_on_another_disk_requires_confirmation() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_missed_a_recovery_starts_nothing_on_the_old_disk() {
     let mut world = World::cluster(&["a", "b"]);
     world.create_workload("a", "web").done();
@@ -64,6 +66,7 @@ fn a_node_that_missed_a_recovery_starts_nothing_on_the_old_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_former_disk_that_has_another_use_is_left_alone() {
     let world = World::cluster(&["a"]);
     world.until_stored("a");

@@ -7,6 +7,7 @@ use crate::world::{World, until};
 use serde_json::Value;
 
 #[test]
+#[ignore = "slow"]
 fn a_stale_copy_is_promoted_only_when_an_operator_accepts_the_loss() {
     let world = World::cluster(&["a", "b"]);
     let run = |args: &[&str]| world.run("b", args);

@@ -5,6 +5,7 @@ use crate::fixtures::witness::{join_witness, two_nodes};
 use crate::world::until;
 
 #[test]
+#[ignore = "slow"]
 fn value_reaches_no_log_witness_or_output() {
     let world = two_nodes();
     join_witness(&world, "c", &world.invite("a", &["--witness"])).done();

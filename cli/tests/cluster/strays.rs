@@ -66,6 +66,7 @@ fn crash_b(world: &World) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn containers_that_return_with_a_fenced_node_are_stopped() {
     let Some(world) = cluster() else { return };
     world
@@ -103,6 +104,7 @@ fn containers_that_return_with_a_fenced_node_are_stopped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn returning_domain_is_destroyed_only_after_the_hold() {
     let Some(world) = cluster() else { return };
     apply(
@@ -132,6 +134,7 @@ fn returning_domain_is_destroyed_only_after_the_hold() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn foreign_work_is_reported_and_a_hung_probe_delays_no_other() {
     let Some(world) = cluster() else { return };
     // Without this file, the agent's own probe kills the container.
@@ -158,6 +161,7 @@ fn foreign_work_is_reported_and_a_hung_probe_delays_no_other() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn wrapper_script_is_refused_when_new_and_reported_when_existing() {
     let world = World::cluster(&["a"]);
     let (client, path) = (world.file("docker-compose"), world.file("wrapper"));
@@ -241,6 +245,7 @@ fn file_group(world: &World, setting: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn new_resource_starts_only_when_it_runs_on_no_other_node() {
     let world = World::cluster(&["a", "b"]);
     fs::write(world.file("b.runs"), "").unwrap();
@@ -264,6 +269,7 @@ fn new_resource_starts_only_when_it_runs_on_no_other_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn stray_blocks_a_move_and_a_failover_unless_it_is_only_reported() {
     let world = World::cluster(&["a", "b", "c"]);
     apply(&world, "a", file_group(&world, ""), &["--yes"]).done();
@@ -292,6 +298,7 @@ fn stray_blocks_a_move_and_a_failover_unless_it_is_only_reported() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hung_agent_does_not_prevent_a_failover() {
     let world = World::cluster(&["a", "b", "c"]);
     apply(&world, "a", file_group(&world, ""), &["--yes"]).done();

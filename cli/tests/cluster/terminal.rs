@@ -48,6 +48,7 @@ fn assert_fits(text: &str, columns: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn reports_fit_the_terminal_and_keep_commands_whole() {
     let world = cluster_with_web_on_a();
     let reason = "the power supply of the first machine is to be replaced during the afternoon";

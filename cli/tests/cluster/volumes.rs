@@ -20,6 +20,7 @@ fn until_healthy(world: &World) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hung_tools_make_the_cluster_degraded() {
     let Some(world) = create() else { return };
     write(&world, "hang", "");
@@ -33,6 +34,7 @@ fn hung_tools_make_the_cluster_degraded() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_mapping_that_cannot_be_removed_keeps_its_disk_reserved() {
     let Some(world) = create() else { return };
     write(&world, "block/lv/slaves/map", "");
@@ -48,6 +50,7 @@ fn a_mapping_that_cannot_be_removed_keeps_its_disk_reserved() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_held_group_keeps_the_disks_of_its_previous_settings() {
     let Some(world) = create() else { return };
     run(
@@ -69,6 +72,7 @@ fn a_held_group_keeps_the_disks_of_its_previous_settings() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_agent_that_does_not_stop_is_reported_with_a_reason() {
     let Some(world) = create() else { return };
     write(&world, "hang", "");
@@ -101,6 +105,7 @@ fn add_standby(world: &World) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_name_that_leads_to_another_disk_is_refused_until_that_is_adopted() {
     let Some(world) = create() else { return };
     add_standby(&world);
@@ -132,6 +137,7 @@ fn a_name_that_leads_to_another_disk_is_refused_until_that_is_adopted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_doubt_degrades_the_cluster_and_the_start_is_still_tried() {
     let Some(world) = create() else { return };
     add_standby(&world);
@@ -143,6 +149,7 @@ fn a_doubt_degrades_the_cluster_and_the_start_is_still_tried() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_waits_for_a_late_disk() {
     let Some(world) = create() else { return };
     run(&world, "group stop db");

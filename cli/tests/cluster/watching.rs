@@ -44,6 +44,7 @@ fn wait_for_limit_value(
 }
 
 #[test]
+#[ignore = "slow"]
 fn watch_resumes_after_the_last_change_when_the_service_restarts() {
     let world = World::cluster(&["a"]);
     let set = |entry: &str| world.run("a", &["config", "set", entry]).done();

@@ -3,6 +3,7 @@
 use crate::world::{World, until};
 
 #[test]
+#[ignore = "slow"]
 fn a_node_without_the_disk_is_no_successor_until_it_gets_the_disk() {
     let world = World::cluster(&["a"]);
     let run = |line: &str| world.run("a", &Vec::from_iter(line.split(' ')));

@@ -4,6 +4,7 @@ use crate::fixtures::witness::{join_witness, two_nodes, wait_for_voters};
 use crate::world::{until, use_default_profile};
 
 #[test]
+#[ignore = "slow"]
 fn two_nodes_and_a_witness_survive_the_loss_of_each_and_a_restored_file() {
     // This test waits for several leases.
     use_default_profile();

@@ -41,6 +41,7 @@ impl World {
 const ARBITRATE: &str = "arbitrate --host-files . emu:q?nexus=a";
 
 #[test]
+#[ignore = "slow"]
 fn content_of_other_clusters_is_named_and_refused() {
     let vmfs_in_gpt = [
         (512, &b"EFI PART"[..]),

@@ -89,11 +89,13 @@ fn inspect_while_owning(disk: &Disk, mode: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn owner_defends_and_releases() {
     run_in_each_mode(Kind::Ours, take_defend_release);
 }
 
 #[test]
+#[ignore = "slow"]
 fn waiting_node_takes_over_from_a_dead_owner() {
     run_in_each_mode(Kind::Ours, wait_and_take_over);
 }

@@ -67,6 +67,7 @@ fn resident_kib(disk: &Disk) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn target_enforces_its_session_limit_and_frees_slots() {
     let disk = Disk::serve_with_qctl(&[]);
     let mut sessions: Vec<IscsiDevice> = (0..SESSIONS_MAX)
@@ -82,6 +83,7 @@ fn target_enforces_its_session_limit_and_frees_slots() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn target_survives_hostile_clients_and_exits_on_sigterm() {
     let mut disk = Disk::serve_with_qctl(&[]);
     let mut good_client = open_session(&disk.url).unwrap();

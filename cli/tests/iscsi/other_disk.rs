@@ -21,6 +21,7 @@ fn serve(hosts: &Hosts, serial: &str, portal: &str) -> (RunningProcess, String) 
 }
 
 #[test]
+#[ignore = "slow"]
 fn another_disk_is_refused_until_its_whole_wwid_is_typed() {
     retry_if_late(|| {
         let hosts = Hosts::new();

@@ -225,6 +225,7 @@ fn owner_with_a_closed_portal(disk: &mut Disk) -> (RunningProcess, SocketAddr) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn portal_that_was_down_at_startup_is_used_once_it_is_up() {
     retry_if_late(|| {
         let mut disk = Disk::serve_with_qctl(&[]);

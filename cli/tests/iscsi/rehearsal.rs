@@ -57,6 +57,7 @@ fn next_report(process: &RunningProcess) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lost_transfers_are_reported_until_they_work_and_do_not_stop_the_challenges() {
     retry_if_late(|| {
         let disk = Disk::new(Kind::Ours);

@@ -56,6 +56,7 @@ fn start_twice(kind: Kind, host: u8) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_second_start_is_refused_before_it_logs_in() {
     start_twice(Kind::Ours, 1);
 }

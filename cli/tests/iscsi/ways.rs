@@ -124,6 +124,7 @@ fn a_disk_without_a_barrier() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_disk_with_shared_content() {
     cross(Hazard::SharedContent);
 }
@@ -134,6 +135,7 @@ fn a_disk_with_a_foreign_owner() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_name_that_leads_to_another_disk() {
     cross(Hazard::OtherDisk);
 }

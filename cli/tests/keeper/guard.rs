@@ -56,6 +56,7 @@ fn group_dies_when_all_qctl_processes_are_killed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn address_and_unit_are_silenced_when_all_qctl_processes_are_stopped_or_killed() {
     let Some((folder, stderr)) = run_on_host("loses-qctl.sh") else {
         return;

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 #[test]
+#[ignore = "slow"]
 fn shutdown_honours_the_stop_time_and_leaves_no_processes() {
     let Some((folder, stderr)) = run_on_host("shuts-down.sh") else {
         return;

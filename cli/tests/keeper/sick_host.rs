@@ -142,6 +142,7 @@ fn lack_of_threads_fails_one_start_and_no_other_group() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn worker_whose_own_thread_is_stuck_becomes_a_leftover() {
     let _namespace = test_support::lock_for_mount_namespace();
     let folder = Folder::new();

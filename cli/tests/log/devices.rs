@@ -95,6 +95,7 @@ fn udev_can_probe_a_device_while_its_log_is_written() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mounted_device_is_never_overwritten() {
     let _mounting = test_support::lock_for_mounting();
     let world = World::new();

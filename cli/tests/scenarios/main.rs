@@ -1,4 +1,4 @@
-//! Further tests of real clusters, beyond the quick ones in the target `cluster`.
+//! Further tests of real clusters, beyond those in the target `cluster`.
 //!
 //! They take minutes, so they run only with `cargo test --workspace --test scenarios`.
 

@@ -150,6 +150,7 @@ fn scsi2_mode_is_safe_under_random_faults() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn five_nodes_are_safe_under_random_faults() {
     let asked = FixedParameters {
         nodes: 5,
@@ -162,6 +163,7 @@ fn five_nodes_are_safe_under_random_faults() {
 /// therefore neither fence old writes nor protect a live owner. Even so, two nodes must never both
 /// act as owner.
 #[test]
+#[ignore = "slow"]
 fn hostile_disk_never_produces_two_owners() {
     let asked = FixedParameters {
         behaviour: Some(Behaviour::Hostile),
@@ -172,6 +174,7 @@ fn hostile_disk_never_produces_two_owners() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn few_san_worlds_are_excused_and_their_promises_are_tested() {
     let campaign = assert_campaign_passes(5, options_for_mode(Mode::Persistent), RUNS);
     let counts = campaign.counts;
@@ -203,6 +206,7 @@ fn some_worlds_name_successors_and_announce_withdrawals() {
 
 /// `.ci/long` replaces this seed with a fresh one.
 #[test]
+#[ignore = "slow"]
 fn another_seed_holds_too() {
     assert_campaign_passes(
         test_support::seed_or(1 << 40),

@@ -195,6 +195,7 @@ impl Owner {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_disk_that_was_found_reserved_is_freed_only_on_request() {
     let world = World::new();
     let own = |node| {
@@ -252,6 +253,7 @@ fn held_precedes_owner_and_the_ownership_reports_the_stage() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_owner_that_is_not_fed_stops_itself_and_the_next_one_takes_the_disk() {
     let world = World::new();
     let mut first = world.start(1);

@@ -18,7 +18,13 @@ fn in_child(test: &str, body: impl FnOnce()) {
     }
     let name = format!("arbiter::shortage::{test}");
     let child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", &name, "--nocapture", "--test-threads=1"])
+        .args([
+            "--include-ignored",
+            "--exact",
+            &name,
+            "--nocapture",
+            "--test-threads=1",
+        ])
         .env(IN_CHILD_ENV, "1")
         // The child may change its user, who then needs a temporary directory.
         .env_remove("TMPDIR")

@@ -48,6 +48,7 @@ impl Reservations for StallablePath {
 }
 
 #[test]
+#[ignore = "slow"]
 fn process_retakes_its_disk_as_reborn_holder_after_an_outage() {
     let world = World::new();
     let link = Link::default();

@@ -27,6 +27,7 @@ fn feed_until_lost<S: State + 'static>(leader: &Leader<S>) -> Error {
 }
 
 #[test]
+#[ignore = "slow"]
 fn fed_leader_whose_apply_hangs_is_replaced_and_its_callers_return() {
     let disk = Disk::new().unwrap();
     let leader = ok(watched(&disk, 1).open::<Gated<0>>().unwrap().campaign());
@@ -45,6 +46,7 @@ fn fed_leader_whose_apply_hangs_is_replaced_and_its_callers_return() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_node_leads_again_while_a_closure_of_its_last_term_still_hangs() {
     let disk = Disk::new().unwrap();
     let election = watched(&disk, 1).open::<Count>().unwrap();
@@ -138,6 +140,7 @@ impl State for HangsOnce {
 }
 
 #[test]
+#[ignore = "slow"]
 fn campaign_outlasts_one_replay_that_is_slower_than_its_follower() {
     let disk = Disk::new().unwrap();
     let leader = ok(node(&disk, 1).campaign());

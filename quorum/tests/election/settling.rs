@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 #[test]
+#[ignore = "slow"]
 fn interrupted_commit_is_settled_only_by_the_next_term() {
     let disk = Arc::new(Disk::new().unwrap());
     let (first, second) = (node(&disk, 1), node(&disk, 2));
@@ -34,6 +35,7 @@ fn interrupted_commit_is_settled_only_by_the_next_term() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn last_commit_of_a_dead_leader_is_settled_as_stored() {
     let disk = Disk::new().unwrap();
     let (leader, onlooker) = (ok(node(&disk, 1).campaign()), node(&disk, 3));
@@ -114,6 +116,7 @@ impl<const BYTES: usize> State for Bloated<BYTES> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commit_that_only_a_checkpoint_can_store_is_settled_and_read_too() {
     let disk = Disk::new().unwrap();
     let [first, second] = [1, 2].map(|number| {

@@ -53,6 +53,7 @@ pub(crate) fn run_in_namespace(test: &str, body: impl FnOnce()) {
         .args(["sh", "-c", INIT_SCRIPT, "sh"])
         .arg(std::env::current_exe().unwrap())
         .args([
+            "--include-ignored",
             "--exact",
             &format!("kinds::{test}"),
             "--include-ignored",

@@ -311,6 +311,7 @@ fn aborted_file_system_fails_its_check_and_can_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn stop_names_the_blocking_process_and_clear_kills_it() {
     let Some(world) = World::new() else { return };
     let mut a = world.file_system_resource("a", "1.7", &[("format", "ext4")]);
@@ -339,6 +340,7 @@ fn stop_names_the_blocking_process_and_clear_kills_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn stop_does_not_wait_for_a_killed_process_stuck_in_the_kernel() {
     let Some(world) = World::new() else { return };
     let mut kind = world.file_system_resource("a", "1.7", &[("format", "ext4")]);
@@ -381,6 +383,7 @@ fn manually_mounted_file_system_stays_mounted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unfenced_disk_requires_an_explicit_option() {
     let Some(world) = World::new() else { return };
     let format = ("format", "ext4");
@@ -439,6 +442,7 @@ fn kernel_finds_the_partition_after_the_log() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn refused_start_does_not_disturb_other_users_of_the_disk() {
     let Some(world) = World::new() else { return };
     run("mkfs.ext4", &["-q", &world.device]).unwrap();
@@ -500,6 +504,7 @@ fn clear_leaves_a_later_manual_mount_alone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn stop_unmounts_the_file_system_everywhere() {
     let Some(world) = World::new() else { return };
     let mut a = world.file_system_resource("a", "1.7", &[("format", "ext4")]);
@@ -558,6 +563,7 @@ fn process_with_a_locked_but_unused_mount_is_not_killed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_resources_of_a_group_can_have_one_file_system() {
     let Some(world) = World::new() else { return };
     let elsewhere = world.dir.join("other-srv");

@@ -154,6 +154,7 @@ fn adoption_names_the_unit_that_starts_the_service_at_boot() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_host_that_shuts_down_runs_no_code_of_a_frozen_service() {
     let name = format!("shuts-down-{}", std::process::id());
     let shared: PathBuf = target_dir().join("tmp").join(name);

@@ -113,13 +113,7 @@ fn groups_of_level_1_keep_their_rules() {
     let stored = store::read(include_bytes!("0.1.6-level-1-groups.replica"), None).unwrap();
     let views = Views::of(stored.database());
     assert!(views.needs_migration());
-    assert!(
-        views.groups["db"]
-            .copies
-            .as_ref()
-            .unwrap()
-            .first_level < 3
-    );
+    assert!(views.groups["db"].copies.as_ref().unwrap().first_level < 3);
     let guest = views.groups["vm"].resources["vm"].effective_parameters();
     assert_eq!(guest["name"], "old");
     assert!(!guest.contains_key(quorum_core::guest::STRICT));

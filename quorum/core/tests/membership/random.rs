@@ -167,6 +167,7 @@ const DETECTABLE_GUARDS: &[Guard] = &[
 ];
 
 #[test]
+#[ignore = "slow"]
 fn random_worlds_detect_disabled_guards() {
     for guard in DETECTABLE_GUARDS {
         let broken = |seed: u64| {

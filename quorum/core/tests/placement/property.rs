@@ -304,6 +304,7 @@ proptest! {
 /// For each guard that keeps a group from running on two nodes, some simulation must fail when the
 /// guard is disabled.
 #[test]
+#[ignore = "slow"]
 fn without_its_guard_a_group_runs_twice_in_some_world() {
     for guard in [
         Guard::EndIsOver,

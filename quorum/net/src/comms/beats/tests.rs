@@ -109,6 +109,7 @@ fn old_and_new_nodes_keep_exchanging_heartbeats() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_session_outlives_its_connection_and_an_outage() {
     let [a, b] = [LASTING_PROTOCOLS; 2].map(Node::new);
     let firewall = Firewall::between(a.beats.addresses()[0], b.beats.addresses()[0]);

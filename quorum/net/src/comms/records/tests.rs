@@ -182,6 +182,7 @@ fn an_idle_connection_goes_down_during_a_short_outage_and_returns() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_idle_link_goes_down_while_the_peers_large_packets_are_dropped() {
     let ((key_a, a, seen), (key_b, b, _)) = (start("padding", "a"), start("padding", "b"));
     let firewall = Firewall::between(a.addresses()[0], b.addresses()[0]);
@@ -231,6 +232,7 @@ fn a_redial_that_fails_is_repeated() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_quiet_connection_stays_open_and_a_probe_finds_a_blocked_port() {
     let ((key_a, a, at_a), (key_b, b, at_b)) = (start("quiet", "a"), start("quiet", "b"));
     let firewall = Firewall::between(a.addresses()[0], b.addresses()[0]);
