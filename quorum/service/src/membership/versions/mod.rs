@@ -26,6 +26,7 @@ use quorum_net::comms::InvitedJoiner;
 use quorum_net::version::{Build, WithBuild};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
 use std::time::Duration;
 
 /// Shortest interval between two runs, each of which visits every peer.
@@ -174,6 +175,8 @@ pub(crate) fn stop_in_earlier_cluster(cx: &mut Context) {
         cx.node.views().cluster.level,
         level_migration::NEXT_STEP
     );
+    // `qctl events` needs a running service.
+    let _closed = writeln!(std::io::stderr(), "error: {text}");
     cx.journal.log_event(trouble_event("version", text));
     cx.exit.requested = true;
 }
