@@ -120,6 +120,10 @@ const REGRESSION_SEEDS: &[(u64, &str)] = &[
         242_775_034_932_904,
         "the checker demanded that a disk refuse a lost write whose nexus a twin had registered",
     ),
+    (
+        182_699_047_676_425,
+        "a winner with one of four paths registered put off the others after its own reset",
+    ),
 ];
 
 #[test]

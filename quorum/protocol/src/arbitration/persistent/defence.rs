@@ -826,9 +826,13 @@ impl Persistent {
                 self.paths.accept_term_key(path, key);
                 self.dispatch.emit(Event::Path { path, usable: true });
             }
-            // A fence of another path has left this attention, so the next attempt will succeed.
+            // A fence of another path or a barrier has left this attention, so the next attempt will
+            // succeed. Until then, each challenge costs conflicts on the paths that lack the key.
             Answer::Attention(attention)
-                if attention.kind() == AttentionKind::RegistrationsPreempted =>
+                if matches!(
+                    attention.kind(),
+                    AttentionKind::RegistrationsPreempted | AttentionKind::Reset
+                ) =>
             {
                 owning.round_pending = true;
             }
