@@ -54,7 +54,9 @@ use crate::disks::driver as disk;
 use quorum_arbiter::arbiter::Ownership;
 use quorum_arbiter::host::now;
 use quorum_arbiter::process::threads;
+use quorum_core::change::Verb;
 use quorum_core::coordination::give_up::RecoveryCoordinator;
+use quorum_core::disks::encryption::named_key;
 use quorum_core::disks::manager::{
     ArbiterOrder, DiskManager, LastSet, LogUpdate, Output, Slot, SlotEvent, Start,
 };
@@ -289,6 +291,11 @@ impl Disks {
                 let disk = &one.name;
                 let text = format!("repaired damage in the log on the quorum disk {disk} ({what})");
                 cx.journal.log_event(event_text::quorum_disk_event(text));
+            } else if let SlotEvent::Log(_, LogUpdate::WantsRecord) = &update
+                && let Some(id) = named_key(cx.node.replica().database()).map(str::to_owned)
+            {
+                // This changes nothing, but is recorded.
+                cx.propose(Verb::UseLogKey { id }, cx.name_of(cx.me), String::new());
             }
             if ownership.is_some() || matches!(update, SlotEvent::Ended(_)) {
                 one.ownership = ownership;

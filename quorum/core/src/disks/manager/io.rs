@@ -169,6 +169,8 @@ pub enum LogUpdate {
     CorruptReplica,
     /// The log is more than half full.
     WantsCheckpoint,
+    /// Plain copies can be erased only once any further record has begun a new segment.
+    WantsRecord,
     /// The claim of this epoch is durable.
     EpochClaimed(Epoch),
     /// The write of the hand-over marker has been sent. It may have failed.

@@ -6,6 +6,7 @@
 //!
 //! The mark is an object in the log, so a later owner begins again if it is missing.
 
+use super::LogUpdate;
 use crate::database::Database;
 use crate::disks::encryption::{self, Keys, has_private_value, key_named_by, named_key};
 use crate::update::Record;
@@ -22,6 +23,9 @@ const MARK: &str = "no-plain-copies";
 /// The delay after a claim, which keeps this work out of a takeover, and between two requests for a
 /// checkpoint.
 const DELAY: Duration = Duration::from_secs(1);
+
+/// The delay after a request for a record.
+const RECORD_DELAY: Duration = Duration::from_secs(5);
 
 /// The pause after a step, as a multiple of its duration.
 const PAUSE_FACTOR: u32 = 4;
@@ -154,36 +158,38 @@ impl PlainCopies {
     }
 
     /// Returns when [`Self::step`] has work, counted from the claim.
-    pub(super) fn due(&self, last: Lsn) -> Option<Duration> {
-        // Only a further record leaves the segment that the last checkpoint could not free.
-        let has_work = self.stage != Stage::Marked
-            && !(matches!(self.stage, Stage::Plain(_)) && self.checkpointed == Some(last));
-        (has_work && self.key().is_some()).then_some(self.due)
+    pub(super) fn due(&self) -> Option<Duration> {
+        (self.stage != Stage::Marked && self.key().is_some()).then_some(self.due)
     }
 
-    /// Does the next piece of work, if one is due. Returns whether that needs a checkpoint.
+    /// Does the next piece of work, if one is due. Returns what that needs from the owner.
     pub(super) fn step<S: Storage>(
         &mut self,
         log: &Log<S>,
         last: Lsn,
         clock: impl Fn() -> Duration,
-    ) -> Result<bool, WriteError> {
+    ) -> Result<Option<LogUpdate>, WriteError> {
         let Some(began) = self
-            .due(last)
+            .due()
             .and_then(|due| Some(clock()).filter(|at| *at >= due))
         else {
-            return Ok(false);
+            return Ok(None);
         };
         self.stage = match self.stage {
+            Stage::Plain(_) if self.checkpointed == Some(last) => {
+                begin_segment(log);
+                self.due = began + RECORD_DELAY;
+                return Ok(Some(LogUpdate::WantsRecord));
+            }
             Stage::Plain(_) => {
                 self.due = began + DELAY;
-                return Ok(true);
+                return Ok(Some(LogUpdate::WantsCheckpoint));
             }
             Stage::Erasing(from) => erase_step(log, from)?.map_or(Stage::Clean, Stage::Erasing),
             Stage::Clean | Stage::Marked => log.put_object(MARK, &[]).map(|()| Stage::Marked)?,
         };
         let now = clock();
         self.due = now + now.saturating_sub(began) * PAUSE_FACTOR;
-        Ok(false)
+        Ok(None)
     }
 }

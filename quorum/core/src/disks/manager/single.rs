@@ -405,6 +405,7 @@ impl SingleDisk {
             LogUpdate::MarkSent => cx.node.mark_sent(cx.now),
             LogUpdate::EpochClaimed(_)
             | LogUpdate::Recent(_)
+            | LogUpdate::WantsRecord
             | LogUpdate::Verified
             | LogUpdate::Damaged(_)
             | LogUpdate::Repaired(_)

@@ -308,13 +308,13 @@ impl<S: Storage> TermLog<S> {
     /// Returns when [`Self::verify`] or [`Self::erase_plain_copies`] is due, counted from the claim.
     pub fn maintenance_due(&self) -> Duration {
         let verification = self.verifier.due();
-        (self.plain.due(self.last)).map_or(verification, |due| due.min(verification))
+        (self.plain.due()).map_or(verification, |due| due.min(verification))
     }
 
     /// Takes the next step towards a log without plain passwords and files, if one is due.
     pub fn erase_plain_copies(&mut self, clock: impl Fn() -> Duration) -> Option<LogUpdate> {
         match self.plain.step(&self.log, self.last, clock) {
-            Ok(wants_checkpoint) => wants_checkpoint.then_some(LogUpdate::WantsCheckpoint),
+            Ok(wanted) => wanted,
             Err(why) => Some(self.end(why.to_string())),
         }
     }
