@@ -168,7 +168,8 @@ class Lab:
     def serve(self, name: str, options: str, size: str = "64MiB") -> None:
         """Starts the iSCSI target of a disk."""
         target = f"iqn.2026-01.com.example:{name}"
-        line = f"qctl target serve --accept-no-authentication --file /tmp/{name} --size {size} --iqn {target} {options}"
+        line = "qctl target serve --accept-no-authentication"
+        line += f" --file /tmp/{name} --size {size} --iqn {target} {options}"
         self.targets[name] = self.start("array", line)
         self.targets[name].until("iscsi://")
 

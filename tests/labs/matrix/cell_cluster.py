@@ -128,8 +128,9 @@ class ContainerCluster(Cluster[Machine]):
             name = f"iqn.2026-01.test:disk{number}"
             options = " ".join(f"--listen {portal}" for portal in portals)
             options += f" --file {WORK}/disk{number} --size 64MiB --iqn {name}"
+            options += " --accept-no-authentication"
             # A real array does not compete with the nodes for processors.
-            self.outsider.spawn(f"exec nice -n -15 qctl --json target serve --accept-no-authentication {options}")
+            self.outsider.spawn(f"exec nice -n -15 qctl --json target serve {options}")
             disks.append(f"iscsi://{','.join(portals)}/{name}/0")
         log = self.outsider.directory / "log"
         until("the disks", lambda: not disks or log.read_text().count('"url"') >= len(disks))

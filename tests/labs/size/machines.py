@@ -137,7 +137,8 @@ class Site:
         """Starts the array, and returns the name of its disk."""
         log, blocks = self.array.directory / "log", self.array.directory / "blocks"
         options = (f"--file={blocks}", "--size=256MiB", f"--listen={self.array.address}")
-        pid = self.array.spawn(log, "--json", "target", "serve", "--accept-no-authentication", *options)
+        serve = ("--json", "target", "serve", "--accept-no-authentication")
+        pid = self.array.spawn(log, *serve, *options)
         # A real array does not compete with the nodes for processors.
         os.setpriority(os.PRIO_PROCESS, pid, -15)
         lines = until(
