@@ -19,7 +19,7 @@ pub fn is_in_url(text: &str) -> bool {
         let user = rest.rsplit_once('@').map_or("", |(user, _)| user);
         user.contains(['%', ':']) || rest.contains("password=")
     };
-    let is_url = |item: &str| SCHEMES.iter().any(|scheme| item.starts_with(scheme));
+    let is_url = |item: &str| SCHEMES.iter().any(|scheme| item.trim().starts_with(scheme));
     // A mistyped URL is repeated in the message that refuses it.
     let text = text.to_ascii_lowercase();
     let separator = if text.contains("://") { "://" } else { ":/" };

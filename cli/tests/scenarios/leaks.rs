@@ -24,6 +24,15 @@ const SERVICE_USER: u32 = 65534;
 /// The markers that no quorum disk may have. It has the others, which are not known to be secret.
 const PRIVATE: [&str; 4] = ["secret", "file", "apps", "alertpassword"];
 
+/// A resource type that repeats its secrets when it fails.
+const TALKER: &str = r#"#!/bin/sh
+case $2 in
+describe) echo '{"description": {"about": "", "parameters": [{"name": "pass", "about": ""}]}}' ;;
+start) echo "no login with $PW or MARKapps" >&2; exit 1 ;;
+check) exit 7 ;;
+esac
+"#;
+
 fn plant(world: &World) {
     set(world, "a", "db", "MARKsecret").done();
     let (key, agent) = (world.file("key"), world.file("agent"));
@@ -31,7 +40,10 @@ fn plant(world: &World) {
     fs::set_permissions(&key, PermissionsExt::from_mode(0o600)).unwrap();
     fs::write(&agent, "#!/bin/sh\nexit 1\n").unwrap();
     fs::set_permissions(&agent, PermissionsExt::from_mode(0o755)).unwrap();
-    let (key, agent) = (key.display(), agent.display());
+    let talker = world.file("talker");
+    fs::write(&talker, TALKER).unwrap();
+    fs::set_permissions(&talker, PermissionsExt::from_mode(0o755)).unwrap();
+    let (key, agent, talker) = (key.display(), agent.display(), talker.display());
     for line in [
         "config set apps/shop/password=MARKapps apps/shop/limit=7",
         &format!("config set alerts/chat/program={agent} alerts/chat/to=http://127.0.0.1:1/MARKto"),
@@ -52,6 +64,12 @@ fn plant(world: &World) {
         "resource set program.service 'check=false MARKcheck' check_interval_s=1 --wait 0",
         "group create failing --wait 0 -- false MARKfailing",
         "group create absent --wait 0 -- /nonexistent MARKabsent",
+        "group create typo --wait 0 --check 'PW=MARKcheckvariable true' -- '/nonexistent MARKword'",
+        "group create talks -- sleep 999",
+        &format!(
+            "resource add talks.it program 'command={talker} MARKargument' pass=MARKapps \
+             use_secrets=PW=db --wait 0"
+        ),
         "roll start --yes --detach --check 'true MARKrollcheck' -- false MARKroll",
     ] {
         world.run_line("a", line).done();
@@ -117,6 +135,12 @@ fn no_secret_reaches_a_user_a_token_the_report_the_network_or_a_quorum_disk() {
     open_https_access(&world, &["a"]);
     plant(&world);
     world.wait_for_event("a", "roll");
+    until("a program to fail", || {
+        world
+            .text("a", "why talks")
+            .contains("talker")
+            .then_some(())
+    });
     until("a check to fail", || {
         let why = world.text("a", "why program");
         why.contains("health check").then_some(())

@@ -22,6 +22,7 @@ use nix::unistd::Pid;
 use quorum_arbiter::host::now;
 use quorum_arbiter::keeper::{Family, default_sigchld, unblock_signals};
 use quorum_core::kinds::TypeFacts;
+use quorum_core::views::Content;
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::fd::AsFd;
@@ -79,6 +80,7 @@ pub fn locate(program: &str) -> Result<PathBuf, Trouble> {
     let mut candidates =
         std::env::split_paths(&path).map(|dir| Path::new("/").join(dir).join(program));
     candidates.find(is_executable).ok_or_else(|| {
+        let program = Content::Command.harmless_part(program);
         Trouble(format!(
             "the check program {program} is missing or not executable"
         ))

@@ -54,6 +54,15 @@ pub(crate) fn environment(directory: &Path) -> Result<Vec<(OsString, OsString)>,
     Ok(variables)
 }
 
+/// Returns the values of the resource's secrets, as far as this process can read them.
+pub(crate) fn values(directory: &Path) -> Vec<String> {
+    let levels = [directory.to_owned(), directory.join(VARIABLES)];
+    let files = levels.iter().flat_map(fs::read_dir).flatten().flatten();
+    files
+        .flat_map(|file| fs::read_to_string(file.path()))
+        .collect()
+}
+
 /// Makes a user the owner of the secrets that the resource reads as files.
 pub(crate) fn give_files_to(directory: &Path, uid: u32) -> Outcome {
     for_each_file(directory, |file| lchown(file.path(), Some(uid), None))

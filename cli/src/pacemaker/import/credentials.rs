@@ -1,5 +1,5 @@
 //! Finds credentials that a configuration file would show, because it hides a parameter only if
-//! [`is_secret`] recognises its name.
+//! [`is_password_name`] recognises its name.
 
 use super::cib::parse_flag;
 use quorum_core::views::is_password_name;

@@ -44,6 +44,12 @@ impl Content {
         }
     }
 
+    /// Returns the part of `text` that a message may repeat.
+    #[must_use]
+    pub fn harmless_part(self, text: &str) -> String {
+        self.conceal(text, "…").unwrap_or_else(|| text.to_owned())
+    }
+
     /// Like [`Self::conceal`], for a value of any type. A list is concealed as a command's words.
     #[must_use]
     pub fn conceal_value(self, value: &Value, placeholder: &str) -> Option<Value> {

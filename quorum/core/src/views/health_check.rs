@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 
-const CREDENTIALS_ERROR: &str = "must not contain credentials, because every user can read it: \
+const CREDENTIALS_ERROR: &str = "must not contain credentials, because the quorum disks store it: \
     use a check program that reads them from a file";
 
 const SYNTAX_ERROR: &str =

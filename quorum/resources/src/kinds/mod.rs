@@ -32,6 +32,7 @@ mod faults;
 pub mod filesystem;
 pub mod handed_on;
 mod host_facts;
+mod mask;
 mod mirror;
 mod nfs;
 mod note;

@@ -14,6 +14,7 @@ use super::handed_on::{Delegation, detect_in_program};
 use super::note::{Note, Stage};
 use super::subprocess::{Activity, Lines, Subprocess, TimeoutAction, last_line};
 use super::{Kind, Outcome, Place, Trouble};
+use quorum_core::views::Content;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -203,6 +204,11 @@ struct ActionResult {
 }
 
 impl Program {
+    /// Returns the command without its arguments, which can be secret.
+    fn shown(&self) -> String {
+        Content::Command.harmless_part(&self.command.join(" "))
+    }
+
     /// Runs the program for `action`.
     fn call(
         &self,
@@ -210,7 +216,7 @@ impl Program {
         thorough: bool,
         report: &mut dyn FnMut(&str),
     ) -> Result<ActionResult, Trouble> {
-        let of = |why: String| Trouble(format!("{} {action}: {why}", self.command.join(" ")));
+        let of = |why: String| Trouble(format!("{} {action}: {why}", self.shown()));
         let call = Call {
             version: VERSION,
             action,
@@ -295,7 +301,7 @@ impl Program {
         }
         let described = self.require_success("describe", result)?.description;
         let described = described.ok_or_else(|| {
-            let program = self.command.join(" ");
+            let program = self.shown();
             Trouble(format!(
                 "{program} describe: \"description\" is missing from the output"
             ))
@@ -332,7 +338,7 @@ impl Program {
             status => format!("it exited with status {status}"),
         };
         let why = result.outcome.map(|why| format!(": {why}"));
-        let program = self.command.join(" ");
+        let program = self.shown();
         Err(Trouble(format!(
             "{program} {action}: {meaning}{}",
             why.unwrap_or_default()
@@ -383,7 +389,7 @@ impl Kind for Program {
     /// Checks that this node has the type's prerequisites, and that the parameters are valid.
     fn fits(&mut self) -> Outcome {
         let given = self.place.parameters.clone();
-        let program = self.command.join(" ");
+        let program = self.shown();
         let description = self.description()?;
         let outcome = description
             .check_required_files()

@@ -9,6 +9,7 @@ use super::{Outcome, Place, Trouble, data_disks};
 use crate::check_program::locate;
 use quorum_core::data_disks::{activates_volumes, sources_of};
 use quorum_core::kinds::TypeFacts;
+use quorum_core::views::Content;
 use quorum_core::views::{Group, Resource, Views};
 use quorum_host::tools::is_installed;
 use std::path::Path;
@@ -124,6 +125,7 @@ impl Rehearsal<'_> {
         if may_appear || self.comes_with_group(program) || locate(program).is_ok() {
             return Ok(());
         }
+        let program = Content::Command.harmless_part(program);
         Err(Trouble(format!(
             "the program {program} is missing or not executable; install it"
         )))

@@ -11,6 +11,7 @@
 //! check fails, it reports the reason and exits. The monitor then cleans up by starting another
 //! process with the same task.
 
+use super::mask::Mask;
 use super::{CANNOT_RUN_HERE, CheckTrigger, Outcome, Place, Trouble, open};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -68,8 +69,11 @@ pub struct Charge {
 /// Returns the failure, which has already been reported to the monitor.
 pub fn work(clear: bool) -> Outcome {
     let path = std::env::var_os(NOTIFY_PATH_VAR).map(PathBuf::from);
-    let notifier = Notifier { path };
-    let done = read_charge().and_then(|charge| {
+    let charge = read_charge();
+    let mask = charge.as_ref().map(|one| Mask::of(&one.place));
+    let mask = mask.unwrap_or_default();
+    let notifier = Notifier { path, mask };
+    let done = charge.and_then(|charge| {
         let (event_sender, events) = channel();
         let patience = Duration::from_millis(charge.patience_ms);
         let guard = notifier.clone();
@@ -261,14 +265,16 @@ fn run_watchdog(events: &Receiver<WatchdogEvent>, patience: Duration, notifier: 
 }
 
 /// Sends messages to the monitor's notify socket.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 struct Notifier {
     path: Option<PathBuf>,
+    mask: Mask,
 }
 
 impl Notifier {
     fn send(&self, word: &str, text: &str) {
         let plain = |c: char| if c.is_control() { ' ' } else { c };
+        let text = self.mask.apply(text);
         let text: String = text.chars().map(plain).take(TEXT_MAX).collect();
         let sent = self.path.as_ref().map(|path| {
             let socket = UnixDatagram::unbound()?;

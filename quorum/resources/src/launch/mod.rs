@@ -22,6 +22,7 @@ use nix::sys::signal::Signal;
 use nix::unistd::getppid;
 use quorum_core::kinds::LAUNCH_PARAMETERS;
 use quorum_core::secret::SPEC_PARAMETER;
+use quorum_core::views::Content;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ffi::OsStr;
@@ -138,6 +139,7 @@ impl Launch {
                 Some(path) => paths.push(path),
                 None if candidates.iter().any(|path| may_appear(path)) => {}
                 None => {
+                    let program = Content::Command.harmless_part(program);
                     return Err(Trouble(format!(
                         "the program {program} is missing or not executable"
                     )));
@@ -230,7 +232,8 @@ fn execute(
             .map_err(|why| Trouble(format!("{PARAMETERS_VAR}: {why}")))?;
     let mut arguments = argv(&parameters)?;
     let program = arguments.remove(0);
-    let failed = |why: io::Error| Trouble(format!("cannot start {program}: {why}"));
+    let shown = Content::Command.harmless_part(&program);
+    let failed = |why: io::Error| Trouble(format!("cannot start {shown}: {why}"));
     let path = locate(&program).map_err(failed)?;
     let mut command = Command::new(&path);
     command

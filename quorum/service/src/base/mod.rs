@@ -5,6 +5,7 @@ pub(crate) mod client;
 mod clock;
 pub(crate) mod conditions;
 pub(crate) mod context;
+pub(crate) mod disclosure;
 pub(crate) mod disk_notes;
 mod error;
 mod event;

@@ -1,11 +1,11 @@
 //! The support report: the state of every node, in one document that is safe to send off-site.
 
 use crate::base::client::Ask;
+use crate::base::disclosure::{LEFT_OUT, Reader};
 use crate::base::journal::time_text;
 use crate::base::peer_query::{PeerQueries, Purpose};
 use crate::base::question::{Question, Replies};
 use crate::base::{Context, clock};
-use crate::requests::disclosure::{LEFT_OUT, Reader};
 use crate::status::builder::Sources;
 use crate::status::metrics;
 use quorum_api::extensible::Fields;
@@ -153,7 +153,8 @@ fn operating_system_name() -> Option<String> {
 fn redact(database: &Database) -> (BTreeMap<String, String>, Vec<String>) {
     let view = Reader::ThirdParty.view_of(database);
     let values = || database.below("").filter(|(key, _)| !is_history(key));
-    let config = values().map(|(key, value)| (key.to_string(), view.show(key, value).to_string()));
+    let shown = values().filter(|(key, _)| !Key::is_application_change(key.as_str()));
+    let config = shown.map(|(key, value)| (key.to_string(), view.show(key, value).to_string()));
     let values = values().map(|(key, value)| (key, value.to_string()));
     let hidden = values.filter(|(key, value)| is_known_secret(key, value));
     let mut hidden = Vec::from_iter(hidden.map(|(_, value)| value));

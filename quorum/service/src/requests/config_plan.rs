@@ -1,8 +1,8 @@
 //! Exports the configuration, and plans the application of a configuration file. Both work on a
 //! snapshot of the node, off the node's thread.
 
-use super::disclosure::Reader;
 use crate::base::client::Ask;
+use crate::base::disclosure::Reader;
 use crate::base::{Context, clock};
 use crate::membership::networks;
 use crate::requests::configuration::{Configuration, PlanningState, omissions};

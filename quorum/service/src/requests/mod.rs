@@ -7,7 +7,6 @@ pub(crate) mod changes;
 pub(crate) mod config_plan;
 pub mod configuration;
 pub(crate) mod consent;
-pub mod disclosure;
 pub(crate) mod dry_run;
 pub(crate) mod joiners;
 pub(crate) mod late;

@@ -1,7 +1,7 @@
 //! Read-only requests, which this node answers immediately from its own state.
 
-use super::disclosure::Reader;
 use crate::base::client::{Ask, not_found_error};
+use crate::base::disclosure::Reader;
 use crate::base::{Context, clock};
 use crate::disks::hosting::votes::shared_disks;
 use crate::membership::networks;

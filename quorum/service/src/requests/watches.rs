@@ -10,9 +10,9 @@
 
 pub(crate) use quorum_api::documents::Seen;
 
-use super::disclosure::{Reader, View};
 use crate::base::Context;
 use crate::base::client::Ask;
+use crate::base::disclosure::{Reader, View};
 use crate::base::journal::time_text;
 use crate::base::schedule::{Part, ResultSender, Results, Topics, Wait};
 use quorum_core::database::Value;

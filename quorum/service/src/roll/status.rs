@@ -2,8 +2,8 @@
 
 use crate::base::client::Ask;
 use crate::base::conditions::{ClusterDetails, Condition};
+use crate::base::disclosure::Reader;
 use crate::base::{Context, clock};
-use crate::requests::disclosure::Reader;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{RollNode, RollState, RollStatus};
 use quorum_core::node::{Node, Now};

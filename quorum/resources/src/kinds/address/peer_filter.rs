@@ -64,7 +64,7 @@ fn rule(to: Prefix, action: u8) -> Vec<u8> {
     let mut body = vec![family(to.first()), to.length(), 0, 0, table, 0, 0, action];
     body.extend([0; 4]);
     push_attribute(&mut body, FRA_DST, &octets(to.first()));
-    push_attribute(&mut body, FRA_PRIORITY, &priority.to_ne_bytes());
+    push_attribute(&mut body, FRA_PRIORITY, bytemuck::bytes_of(&priority));
     push_attribute(&mut body, FRA_IP_PROTO, &[TCP]);
     body
 }

@@ -3,6 +3,7 @@
 use super::super::{Place, Trouble, spelling};
 use super::format::Format;
 use super::options::MountOptions;
+use quorum_core::views::Content;
 use quorum_core::views::Resource;
 use std::path::{Component, Path, PathBuf};
 
@@ -93,6 +94,7 @@ const UNSTABLE_PREFIXES: [&str; 6] = ["sd", "vd", "xvd", "hd", "nvme", "dm-"];
 
 fn check_disk(disk: &str) -> Result<PathBuf, Trouble> {
     let Some(name) = disk.strip_prefix("/dev/") else {
+        let disk = Content::Location.harmless_part(disk);
         return invalid(&format!(
             "{disk:?} is not a device; use disk=/dev/disk/by-id/…, or disk=quorum for the \
              free space on the quorum disk"

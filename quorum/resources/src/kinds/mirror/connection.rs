@@ -5,6 +5,7 @@
 
 use crate::kinds::standby::PeerSecret;
 use crate::netlink::{self, push_attribute, split_attribute};
+use bytemuck::{bytes_of, pod_read_unaligned};
 use nix::errno::Errno;
 use nix::libc;
 use std::io;
@@ -63,7 +64,7 @@ impl Connection {
         push_text(&mut context, RESOURCE_NAME, resource);
         let mut options = secret.map(authentication).unwrap_or_default();
         for (option, value) in NET_OPTIONS {
-            push_attribute(&mut options, option, &value.to_ne_bytes());
+            push_attribute(&mut options, option, bytes_of(&value));
         }
         push_text(&mut options, VERIFY_ALG, "crc32c");
         push_attribute(&mut options, DISCARD_MY_DATA, &[is_standby.into()]);
@@ -108,12 +109,7 @@ fn socket_address(address: SocketAddr) -> Vec<u8> {
         ),
     };
     let family = u16::try_from(family).unwrap_or_default();
-    [
-        &family.to_ne_bytes(),
-        &address.port().to_be_bytes(),
-        &rest[..],
-    ]
-    .concat()
+    [bytes_of(&family), &address.port().to_be_bytes(), &rest[..]].concat()
 }
 
 fn request(command: u8, context: &[u8], options: &[u8]) -> io::Result<()> {
@@ -126,9 +122,11 @@ fn request(command: u8, context: &[u8], options: &[u8]) -> io::Result<()> {
     push_attribute(&mut body, DRBD_NLA_NET_CONF | NESTED, options);
     let reply = netlink::query(libc::NETLINK_GENERIC, family()?, 0, &body)?;
     let code = reply.get(GENERIC_HEADER_BYTES + NO_MINOR.len()..);
-    let code = code.and_then(<[u8]>::first_chunk).ok_or(Errno::EBADMSG)?;
+    let code = code
+        .and_then(<[u8]>::first_chunk::<4>)
+        .ok_or(Errno::EBADMSG)?;
     // The positive codes below `NO_ERROR` are successful changes of state.
-    match i32::from_ne_bytes(*code) {
+    match pod_read_unaligned(code) {
         1..=NO_ERROR => Ok(()),
         code => Err(io::Error::other(format!("code {code}; see the kernel log"))),
     }
@@ -145,8 +143,8 @@ fn family() -> io::Result<u16> {
     let reply = netlink::query(libc::NETLINK_GENERIC, GENL_ID_CTRL, 0, &body)?;
     let mut rest = reply.get(GENERIC_HEADER_BYTES..).unwrap_or_default();
     while let Some((kind, value, next)) = split_attribute(rest) {
-        if let (CTRL_ATTR_FAMILY_ID, Some(id)) = (kind, value.first_chunk()) {
-            return Ok(u16::from_ne_bytes(*id));
+        if let (CTRL_ATTR_FAMILY_ID, Some(id)) = (kind, value.first_chunk::<2>()) {
+            return Ok(pod_read_unaligned(id));
         }
         rest = next;
     }

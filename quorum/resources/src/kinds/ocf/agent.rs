@@ -3,6 +3,7 @@
 use super::meta_data::{self, parse_duration};
 use crate::kinds::description::Description;
 use crate::kinds::handed_on::{Delegation, detect_on_this_node};
+use crate::kinds::mask::Mask;
 use crate::kinds::standby::{files, take_standbys_flag};
 use crate::kinds::subprocess::{Activity, ExitedProcess, Subprocess, TimeoutAction, last_line};
 use crate::kinds::{Outcome, Place, Trouble};
@@ -260,7 +261,7 @@ impl Agent {
         Ok(ActionResult {
             action,
             status,
-            reason: extract_failure_reason(&errors),
+            reason: extract_failure_reason(&Mask::of(&self.place).apply(&errors)),
         })
     }
 

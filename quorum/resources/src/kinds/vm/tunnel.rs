@@ -70,7 +70,8 @@ impl Tunnel {
             result = Some(work(end));
             Err(Trouble("the tunnel is no longer needed".into()))
         });
-        let with_context = |Trouble(why)| Trouble(format!("{why} (in a tunnel through ssh)"));
+        let with_context =
+            |Trouble(why)| Trouble(format!("{why} (in a tunnel, which sshd must allow)"));
         let failure = || {
             let errors = ended?.errors;
             let why = last_line(&errors).unwrap_or("ssh has ended");

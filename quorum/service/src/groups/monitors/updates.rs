@@ -10,6 +10,7 @@ use super::{LastOrder, MonitorEvent, STOP_TIMED_OUT, Supervisor, TrackedUnit};
 use quorum_arbiter::host::now;
 use quorum_core::ids::Position;
 use quorum_core::resource::ResourceUpdate;
+use quorum_core::views::Content;
 use quorum_resources::kinds::{CANNOT_RUN_HERE, describe_exit};
 use quorum_resources::monitor::{State as MonitorState, Status};
 use std::path::Path;
@@ -244,6 +245,7 @@ fn exit_reason(status: &Status, program: &str) -> String {
             } else {
                 why.to_string()
             };
+            let program = Content::Command.harmless_part(program);
             format!("cannot start {program}: {why}")
         }
         // If a clean stop was in progress, the unit's last message says what blocked the stop.

@@ -10,7 +10,7 @@ use quorum_api::documents::Versions;
 use quorum_arbiter::disk::disk_fit;
 use quorum_arbiter::disk::disk_fit::Fit;
 use quorum_core::times::{ClusterTimes, Profile};
-use quorum_core::views::{DiskSet, Views};
+use quorum_core::views::{Content, DiskSet, Views};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -324,6 +324,7 @@ impl Comparison<'_> {
                     may_run(node) && !self_check.missing.contains(program)
                 });
                 let there: Vec<&str> = there.map(|(node, _)| node.as_str()).collect();
+                let program = Content::Command.harmless_part(program);
                 let text = format!(
                     "{name} cannot run on {}: {program} is missing there",
                     missing.join(" and ")

@@ -27,7 +27,7 @@ mod validation_errors;
 mod values;
 mod write;
 
-use super::disclosure::{Reader, View};
+use crate::base::disclosure::{Reader, View};
 pub use crate::http::FILE_BYTES_MAX;
 pub use offline::{OfflineCluster, PlacedGroup};
 pub use plan::PlanningState;

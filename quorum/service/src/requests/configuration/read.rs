@@ -4,7 +4,7 @@
 use super::validation_errors::{ValidationErrors, nearest, suggestion};
 use super::values::SourceValue;
 use super::{CLUSTER, Configuration, FILE_BYTES_MAX, SECTIONS, keys_of};
-use crate::requests::disclosure::HIDDEN;
+use crate::base::disclosure::HIDDEN;
 use quorum_api::units::{FAILBACK_DAYS, split_failback};
 use quorum_core::database::{Key, Value};
 use quorum_core::views::{Form, check_name, fields_of, form_of};

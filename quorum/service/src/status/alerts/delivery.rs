@@ -11,6 +11,7 @@ use quorum_arbiter::host::now;
 use quorum_core::alarms::{Failure, Loss, Outbox, Step};
 use quorum_core::ids::NodeNumber;
 use quorum_core::views::Alert;
+use quorum_core::views::Content;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
@@ -77,9 +78,10 @@ impl Agent {
         nodes: &BTreeMap<String, i64>,
     ) -> Result<(), (Failure, String)> {
         match channel {
-            Channel::Program => self
-                .run(&environment(event, origin, nodes))
-                .map_err(|why| (Failure::Temporary, format!("{}: {why}", self.program))),
+            Channel::Program => self.run(&environment(event, origin, nodes)).map_err(|why| {
+                let program = Content::Command.harmless_part(&self.program);
+                (Failure::Temporary, format!("{program}: {why}"))
+            }),
             Channel::Url => webhook::post(&self.url_file, &origin.cluster, &origin.node, event),
         }
     }

@@ -12,6 +12,7 @@ use quorum_api::extensible::Fields;
 use quorum_api::requests::{AlertTest, TestAlerts};
 use quorum_arbiter::process::threads::map_concurrently;
 use quorum_core::change::code;
+use quorum_core::views::Content;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -106,6 +107,7 @@ impl Agent {
     fn problem(&self) -> Option<String> {
         let (program, file) = (&self.program, &self.url_file);
         if !program.is_empty() && !is_program(program) {
+            let program = Content::Command.harmless_part(program);
             return Some(format!("program {program} was not found"));
         }
         if file.is_empty() {
