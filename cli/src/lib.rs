@@ -60,7 +60,6 @@ pub mod fuzzing {
 
 /// Runs the command in this process's arguments. It is public only for `main.rs`.
 #[doc(hidden)]
-#[must_use]
 pub fn run() -> ExitCode {
     let arguments = expand_agent_link(std::env::args_os().collect());
     if let Some(role) = Role::from_arguments(&arguments) {

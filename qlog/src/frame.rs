@@ -182,12 +182,10 @@ pub(crate) fn has_frame_magic(bytes: &[u8]) -> bool {
 pub(crate) fn next_magic_offset(bytes: &[u8]) -> u64 {
     const ALIGN_USIZE: usize = 8;
     const _: () = assert!(ALIGN_USIZE as u64 == ALIGN);
-    let places = bytes
-        .get(ALIGN_USIZE..)
-        .unwrap_or_default()
-        .chunks_exact(ALIGN_USIZE);
+    let rest = bytes.get(ALIGN_USIZE..).unwrap_or_default();
+    let (places, _) = rest.as_chunks::<ALIGN_USIZE>();
     let behind_all = 1 + places.len();
-    let found = places.into_iter().position(has_frame_magic);
+    let found = places.iter().position(|place| has_frame_magic(place));
     (found.map_or(behind_all, |index| 1 + index) * ALIGN_USIZE) as u64
 }
 

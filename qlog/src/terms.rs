@@ -309,7 +309,7 @@ impl Annex {
         if usize::from(count) > TERMS_MAX || value.len() > VALUE_BYTES_MAX {
             return None;
         }
-        let terms = terms.chunks_exact(size_of::<TermBytes>());
+        let terms = terms.as_chunks::<{ size_of::<TermBytes>() }>().0.iter();
         let terms = terms.map(|bytes| pod_read_unaligned::<TermBytes>(bytes).decode(newest));
         Some(Self {
             terms: terms.collect::<Option<_>>()?,

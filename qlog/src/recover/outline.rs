@@ -71,7 +71,7 @@ impl<S: Storage> Recovered<S> {
         };
         let length = size_of::<ExtentBytes>().checked_mul(fixed.extents.get() as usize)?;
         let (extents, catalogue) = rest.split_at_checked(length)?;
-        let extents = extents.chunks_exact(size_of::<ExtentBytes>());
+        let extents = extents.as_chunks::<{ size_of::<ExtentBytes>() }>().0.iter();
         let extents = extents.map(|bytes| pod_read_unaligned::<ExtentBytes>(bytes).decode_extent());
         let shared = LogContext::of(&superblock, Guards::ALL_ON);
         let found = Self {

@@ -73,7 +73,9 @@ pub struct Details {
 pub(super) fn parse(bytes: &[u8], count: usize) -> Vec<Details> {
     match bytes.split_first() {
         Some((&VERSION, rest)) if rest.len() == count * size_of::<DetailsBytes>() => rest
-            .chunks_exact(size_of::<DetailsBytes>())
+            .as_chunks::<{ size_of::<DetailsBytes>() }>()
+            .0
+            .iter()
             .map(|bytes| pod_read_unaligned::<DetailsBytes>(bytes).decode())
             .collect(),
         Some(_) | None => vec![Details::default(); count],

@@ -18,7 +18,11 @@ const WITHOUT_LOG_FLUSH: u32 = 2;
 // kernel.
 nix::ioctl_read!(
     /// Issues `FS_IOC_SHUTDOWN`.
-    fs_ioc_shutdown, b'X', 125, u32);
+    fs_ioc_shutdown,
+    b'X',
+    125,
+    u32
+);
 
 /// Shuts down the file system that contains `within`. The caller must check that it is the right
 /// file system, because only a new mount undoes a shutdown.

@@ -290,7 +290,7 @@ impl Device for FuaIgnoringDevice {
             }
             (Ok(Command::Read { range, .. }), Data::In(bytes)) => {
                 let done = self.unit.execute(cdb, Data::In(&mut *bytes), bound)?;
-                let blocks = bytes.chunks_exact_mut(512).zip(range.lba()..);
+                let blocks = bytes.as_chunks_mut::<512>().0.iter_mut().zip(range.lba()..);
                 for (block, lba) in blocks {
                     let newest = self.cache.iter().rev().find_map(|(range, bytes)| {
                         let at = usize::try_from(lba.checked_sub(range.lba())?).ok()? * 512;

@@ -170,7 +170,8 @@ fn decode_hex(digits: &str) -> Option<Vec<u8>> {
     // An odd number of digits means that the leading zero was omitted.
     let (first, rest) = nibbles.split_at(nibbles.len() % 2);
     let mut bytes = first.to_vec();
-    bytes.extend(rest.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]));
+    let (pairs, _) = rest.as_chunks();
+    bytes.extend(pairs.iter().map(|[high, low]| high << 4 | low));
     Some(bytes)
 }
 

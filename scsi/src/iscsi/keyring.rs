@@ -163,10 +163,7 @@ impl Keyring {
 
 /// Decodes UTF-16. Invalid units become U+FFFD, which is rejected in names and secrets.
 fn decode_utf16_lossy(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
-    let units: Vec<u16> = bytes
-        .chunks_exact(2)
-        .map(|pair| unit([pair[0], pair[1]]))
-        .collect();
+    let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
     String::from_utf16_lossy(&units)
 }
 

@@ -243,10 +243,8 @@ fn parse_hex_array<const N: usize>(text: &str) -> Option<[u8; N]> {
                 .and_then(|d| u8::try_from(d).ok())
         })
         .collect::<Option<_>>()?;
-    let bytes: Vec<u8> = digits
-        .chunks_exact(2)
-        .map(|pair| pair[0] << 4 | pair[1])
-        .collect();
+    let (pairs, _) = digits.as_chunks();
+    let bytes: Vec<u8> = pairs.iter().map(|[high, low]| high << 4 | low).collect();
     if digits.len() == 2 * N {
         bytes.try_into().ok()
     } else {

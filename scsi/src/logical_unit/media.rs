@@ -72,9 +72,8 @@ impl Media for MemoryMedia {
     }
 
     fn write(&mut self, lba: u64, data: &[u8], through: bool) -> Result<(), MediaError> {
-        for (chunk, at) in data.chunks_exact(BLOCK_BYTES as usize).zip(lba..) {
-            let mut block: Block = Box::new([0; BLOCK_BYTES as usize]);
-            block.copy_from_slice(chunk);
+        for (chunk, at) in data.as_chunks().0.iter().zip(lba..) {
+            let block: Block = Box::new(*chunk);
             if through {
                 self.cached.remove(&at);
                 self.durable.insert(at, block);

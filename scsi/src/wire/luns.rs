@@ -55,9 +55,9 @@ impl Lun {
     /// the first level in the lowest bits.
     #[must_use]
     pub fn to_linux_number(self) -> u64 {
-        let levels = self.0.chunks_exact(2).rev();
+        let levels = self.0.as_chunks::<2>().0.iter().rev();
         levels.fold(0, |number, level| {
-            number << 16 | u64::from(u16::from_be_bytes([level[0], level[1]]))
+            number << 16 | u64::from(u16::from_be_bytes(*level))
         })
     }
 }
@@ -107,7 +107,9 @@ impl ReportedLuns {
             .get(field::LUNS..needed)
             .ok_or(ParameterError::Incomplete { needed })?;
         let luns = list
-            .chunks_exact(field::LUN_LENGTH)
+            .as_chunks::<{ field::LUN_LENGTH }>()
+            .0
+            .iter()
             .map(|lun| Lun(array(lun, 0)));
         Ok(Self {
             luns: luns.collect(),

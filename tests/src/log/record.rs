@@ -47,10 +47,8 @@ impl Seeds {
 
 impl Replay for Seeds {
     fn checkpoint(&mut self, upto: Lsn, state: &[u8]) {
-        let words = state.chunks_exact(8);
-        self.seeds = words
-            .map(|word| u64::from_le_bytes(word.try_into().unwrap_or_default()))
-            .collect();
+        let words = state.as_chunks::<8>().0.iter();
+        self.seeds = words.map(|word| u64::from_le_bytes(*word)).collect();
         if self.seeds.len() as u64 != upto.0 {
             let count = self.seeds.len();
             self.record_error(format!(

@@ -6,7 +6,6 @@
 //! or a required program reports that it was skipped.
 
 #![expect(
-    clippy::unwrap_used,
     clippy::print_stderr,
     reason = "helpers of tests; they print what they have checked"
 )]

@@ -322,6 +322,6 @@ pub(super) fn parse_seconds(text: &str) -> Option<i64> {
         if after.is_empty() {
             return ms.div_ceil(1000).try_into().ok();
         }
-        rest = Some(after).filter(|_| is_iso)?;
+        rest = is_iso.then_some(after)?;
     }
 }

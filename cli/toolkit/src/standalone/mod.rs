@@ -63,7 +63,6 @@ impl Run for Command {
 }
 
 /// Runs the command in this process's arguments.
-#[must_use]
 pub fn run() -> ExitCode {
     let arguments = expand_agent_link(std::env::args_os().collect());
     if let Some(role) = Role::from_arguments(&arguments) {

@@ -42,6 +42,7 @@ fn owner_in(table: &str, local: SocketAddr, remote: SocketAddr) -> Option<u32> {
 fn parse_end(text: &str) -> Option<(IpAddr, u16)> {
     let (address, port) = text.split_once(':')?;
     let word = |at: usize| u32::from_str_radix(address.get(8 * at..8 * at + 8)?, 16).ok();
+    #[expect(clippy::host_endian_bytes, reason = "the kernel prints native words")]
     let bytes = Vec::from_iter((0..4).map_while(word).flat_map(u32::to_ne_bytes));
     let address = <[u8; 4]>::try_from(&bytes[..]).map(IpAddr::from);
     let address = address.or_else(|_| <[u8; 16]>::try_from(&bytes[..]).map(IpAddr::from));

@@ -193,8 +193,8 @@ fn digest_delta(before: &[u8], sector: &Patch) -> u64 {
 }
 
 fn digest_at(offset: usize, bytes: &[u8]) -> u64 {
-    let words = bytes.chunks_exact(8);
-    let words = words.map(|word| u64::from_le_bytes(word.try_into().expect("8 bytes")));
+    let words = bytes.as_chunks::<8>().0.iter();
+    let words = words.map(|word| u64::from_le_bytes(*word));
     words.fold(offset as u64, |digest, word| {
         Rng::new(digest ^ word).next().rotate_left(23)
     })

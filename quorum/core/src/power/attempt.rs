@@ -287,9 +287,10 @@ impl Attempt {
             (Some(AgentResult::Success), Stage::Verify) => Some("the power is still on".into()),
             (Some(AgentResult::Off), Stage::Verify) | (Some(AgentResult::Success), _) => None,
             (Some(AgentResult::Off), _) => Some("the agent exited with code 2".into()),
-            (Some(AgentResult::Failed(why)), _) => {
-                Some(why).filter(|_| agents.guards.stands(Guard::NoResponseIsNoProof))
-            }
+            (Some(AgentResult::Failed(why)), _) => agents
+                .guards
+                .stands(Guard::NoResponseIsNoProof)
+                .then_some(why),
         };
         match error {
             // The remaining power supplies may be enough to start the node.

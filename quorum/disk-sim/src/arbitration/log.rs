@@ -183,7 +183,8 @@ struct ReplayedTokens(Vec<u64>);
 
 impl Replay for ReplayedTokens {
     fn checkpoint(&mut self, _upto: Lsn, state: &[u8]) {
-        self.0 = state.chunks_exact(8).map(token).collect();
+        let (words, _) = state.as_chunks::<8>();
+        self.0 = words.iter().map(|word| token(word)).collect();
     }
 
     fn record(&mut self, entry: Entry<'_>) {

@@ -216,7 +216,7 @@ impl Search {
         is_code: bool,
         origin: Origin<'_>,
     ) -> Option<Delegation> {
-        let local = Some(self.locate(name, origin)?).filter(|_| is_code || name.contains('/'));
+        let local = (is_code || name.contains('/')).then_some(self.locate(name, origin)?);
         let directories = SEARCH_PATH.split(':').filter(|_| !name.contains('/'));
         let mut paths = local
             .into_iter()

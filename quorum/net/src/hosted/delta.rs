@@ -18,8 +18,9 @@ const HASH_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The hash of each block but the last, which is always fetched.
 pub(super) fn block_hashes(bytes: &[u8]) -> Vec<u64> {
-    let blocks = bytes[..bytes.len().saturating_sub(1)].chunks_exact(BLOCK_BYTES);
+    let (blocks, _) = bytes[..bytes.len().saturating_sub(1)].as_chunks::<BLOCK_BYTES>();
     blocks
+        .iter()
         .map(|block| block.iter().copied().fold(0, extend_hash))
         .collect()
 }

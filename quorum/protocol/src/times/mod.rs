@@ -266,9 +266,9 @@ impl Times {
     /// Decodes the output of [`Self::to_bytes`]. Returns `None` for any other input.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let mut words = bytes.chunks_exact(16);
+        let mut words = bytes.as_chunks::<16>().0.iter();
         let mut span = || -> Option<Duration> {
-            let nanos = u128::from_be_bytes(words.next()?.try_into().ok()?);
+            let nanos = u128::from_be_bytes(*words.next()?);
             u64::try_from(nanos).ok().map(Duration::from_nanos)
         };
         let [

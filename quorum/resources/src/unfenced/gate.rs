@@ -106,7 +106,7 @@ impl Gate {
         let blocked = servers.difference(exempt).map(|one| (one, DROP));
         for (destination, verdict) in exempt.iter().map(|one| (one, PASS)).chain(blocked) {
             let (bits, key) = destination.rule_key();
-            let added = self.rules.insert(&Key::new(bits.into(), key), verdict, 0);
+            let added = self.rules.insert(&Key::new(bits.into(), key), &verdict, 0);
             added.map_err(io::Error::other)?;
         }
         Ok(())
@@ -150,7 +150,7 @@ impl Gate {
     }
 
     fn set_deadline(&mut self, deadline: u64) -> io::Result<()> {
-        self.deadline.set(0, deadline, 0).map_err(io::Error::other)
+        self.deadline.set(0, &deadline, 0).map_err(io::Error::other)
     }
 }
 

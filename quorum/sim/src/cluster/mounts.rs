@@ -106,7 +106,7 @@ impl World {
         let mut links = Vec::from_iter(self.working_links(number, mount.disk));
         let was_queueing = mount.is_queueing;
         mount.is_queueing = links.is_empty() && !mount.is_shut_down;
-        self.host(number).mount = Some(mount).filter(|_| is_used || mount.is_queueing);
+        self.host(number).mount = (is_used || mount.is_queueing).then_some(mount);
         if mount.is_queueing || mount.is_shut_down {
             return;
         }

@@ -45,13 +45,15 @@ fn parse(elf: &[u8]) -> Option<Vec<String>> {
     }
     for segment in segments.iter().filter(|one| one.kind == SEGMENT_DYNAMIC) {
         let entries = elf.get(segment.offset..segment.offset.checked_add(segment.length)?)?;
-        let entry = |at: &[u8]| Some((u64_at(at, 0)?, u64_at(at, 8)?));
+        let entry = |at: &[u8; 16]| Some((u64_at(at, 0)?, u64_at(at, 8)?));
         let strings = entries
-            .chunks_exact(16)
+            .as_chunks::<16>()
+            .0
+            .iter()
             .filter_map(entry)
             .find(|&(tag, _)| tag == TAG_STRING_TABLE)
             .and_then(|(_, address)| file_offset(&segments, address))?;
-        for (tag, value) in entries.chunks_exact(16).filter_map(entry) {
+        for (tag, value) in entries.as_chunks::<16>().0.iter().filter_map(entry) {
             if tag == TAG_NEEDED {
                 names.push(string_at(
                     elf,

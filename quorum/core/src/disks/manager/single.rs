@@ -454,7 +454,7 @@ impl SingleDisk {
         }
         let view = node_view(cx, self.without_disk);
         // A machine that ran without the quorum disk carries over the changes made in the meantime.
-        let replica = Some(view.replica).filter(|_| self.is_returning || self.without_disk);
+        let replica = (self.is_returning || self.without_disk).then_some(view.replica);
         let brought = self
             .mover
             .state_to_carry_over(&view)

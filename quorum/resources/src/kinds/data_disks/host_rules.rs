@@ -195,6 +195,7 @@ fn check_zfs(root: &Path, pool: &str) -> Vec<BrokenRule> {
 
 /// Returns the ID by which ZFS knows the host. The module's parameter overrides the file.
 #[must_use]
+#[expect(clippy::host_endian_bytes, reason = "the file has a native word")]
 pub fn host_id(root: &Path) -> Option<u32> {
     let parameter = read_text(&root.join("sys/module/spl/parameters/spl_hostid"));
     let file = read(&root.join("etc/hostid"));

@@ -44,7 +44,7 @@ impl Sizes {
         let part = |at: usize| u32::from_str_radix(name.get(at..at + 8)?, 16).ok();
         let (high, low) = (u64::from(part(8)?), u64::from(part(16)?));
         let position = (high << 32).checked_add(low * self.segment)?;
-        Some((part(0)?, position)).filter(|_| name.len() == 24)
+        (name.len() == 24).then_some((part(0)?, position))
     }
 
     /// The end of the last record, given the position at which the next one would begin.

@@ -64,7 +64,7 @@ impl Part {
 
     /// Returns the part's cgroup, if it has one.
     pub(super) fn unit_cgroup(&self) -> Option<UnitCgroup> {
-        let unit = Some(&self.name).filter(|_| !name::is_trigger(&self.name));
+        let unit = (!name::is_trigger(&self.name)).then_some(&self.name);
         name::cgroup(unit?).map(UnitCgroup::new)
     }
 

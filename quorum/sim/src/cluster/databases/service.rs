@@ -271,7 +271,7 @@ impl Databases<'_> {
         let role = match server.run {
             RunState::Off | RunState::Standby(None) => Role::Apart,
             RunState::Standby(Some((_, name, at))) => {
-                Role::Follows(Some(at).filter(|_| start.is_none_or(|start| start == name)))
+                Role::Follows(start.is_none_or(|start| start == name).then_some(at))
             }
             RunState::Primary(_) => Role::Primary,
         };
