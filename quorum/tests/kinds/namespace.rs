@@ -53,7 +53,6 @@ pub(crate) fn run_in_namespace(test: &str, body: impl FnOnce()) {
         .args(["sh", "-c", INIT_SCRIPT, "sh"])
         .arg(std::env::current_exe().unwrap())
         .args([
-            "--include-ignored",
             "--exact",
             &format!("kinds::{test}"),
             "--include-ignored",

@@ -211,7 +211,7 @@ mod tests {
             (parameter("disk"), "//anna:pw@db/x", "//(left out)@db/x"),
             (parameter("at"), "/srv/db", "/srv/db"),
             ("alerts/chat/to".into(), "https://chat/T0", "(left out)"),
-            ("apps/shop/key".into(), "1", "(left out)"),
+            ("apps/shop/key".into(), "1", ""),
             ("groups/db/prefer".into(), "a,b", "a,b"),
         ];
         let set = cases
@@ -219,7 +219,7 @@ mod tests {
             .map(|(key, value, _)| Effect::Set(key.parse().unwrap(), (*value).into()));
         let (config, hidden) = redact(&Database::new().with(&Vec::from_iter(set)));
         for (key, _, shown) in cases {
-            assert_eq!(config[&key], shown, "{key}");
+            assert_eq!(config.get(&key).map_or("", String::as_str), shown, "{key}");
         }
         assert_eq!(hidden, ["https://chat/T0", "//anna:pw@db/x", "hunter2"]);
     }
