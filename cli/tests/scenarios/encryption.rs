@@ -3,6 +3,7 @@
 use crate::fixtures::admission::wait_for_owner;
 use crate::fixtures::followed::{cluster_with_web, wait_until_ready};
 use crate::fixtures::secrets::files_with;
+use crate::fixtures::witness::{join_witness, two_nodes, wait_for_voters};
 use crate::world::{World, until};
 use std::fs;
 
@@ -110,4 +111,38 @@ fn a_recovery_replaces_a_key_that_no_node_has() {
             .is_empty()
             .then_some(())
     });
+}
+
+#[test]
+fn a_witness_with_a_lost_key_is_refilled_after_a_recovery() {
+    let world = two_nodes();
+    join_witness(&world, "c", &world.invite("a", &["--witness"])).done();
+    wait_for_voters(&world, "a", &["a", "b", "c"]);
+    world
+        .run_line("a", "config set apps/password=marked")
+        .done();
+    world.until_stored("b");
+    world.kill_host("a");
+    world.kill_host("b");
+    lose_files(&world, &["a/state/log-keys", "b/state/log-keys"]);
+    let _first = world.serve("b");
+    until("the missing key to be reported", || {
+        world
+            .text("b", "status")
+            .contains("lacks the key")
+            .then_some(())
+    });
+    world
+        .run_line("b", "cluster recover --yes --without a")
+        .done();
+    let _second = world.serve("a");
+    until("a healthy cluster", || {
+        (world.run("b", &["status"]).code == 0).then_some(())
+    });
+    wait_for_voters(&world, "b", &["a", "b", "c"]);
+    assert!(
+        world
+            .text("a", "config get apps/password")
+            .contains("marked")
+    );
 }

@@ -252,9 +252,13 @@ impl DatabaseCopy {
         files::write_for_user(&passwords, &line, self.server.uid())?;
         let port = source.peer.fact(&self.resource, "port");
         let port = port.and_then(|port| port.parse().ok());
+        let tls = match source.peer.fact(&self.resource, super::tls::IS_ON) {
+            Some("yes") => super::tls::CONNECTION_OPTIONS,
+            _ => "",
+        };
         Ok(format!(
             "host={} port={} user={ROLE} dbname=postgres passfile={} connect_timeout=3 \
-             keepalives_idle=3 keepalives_interval=1 tcp_user_timeout=10000",
+             keepalives_idle=3 keepalives_interval=1 tcp_user_timeout=10000{tls}",
             source.peer.address(self.server.settings.network)?,
             port.or(self.setup(site).fixed_port()).unwrap_or(5432),
             quoted(&passwords.to_string_lossy())

@@ -8,6 +8,7 @@ use super::links::AwaitedStandbys;
 use super::primary::Plan;
 use super::server::{Purpose, RunningServer};
 use super::slots::{SLOT_SYNC_KEY, STANDBY_SLOTS, is_standby_slot};
+use super::tls;
 use super::wal::Point;
 use crate::kinds::standby::{CopyObservation, Promotion, Site, Stand, files, gate};
 use crate::kinds::{Outcome, Trouble};
@@ -82,6 +83,8 @@ impl DatabaseCopy {
         setup.set_note("closed", Some(""))?;
         setup.set_note("source", None)?;
         setup.set_note("slots", None)?;
+        let requires_tls = site.first_level >= 7 && tls::is_on(server)?;
+        setup.set_note(tls::IS_ON, requires_tls.then_some("yes"))?;
         // Old replication slots would prevent the server from starting with a lower
         // `max_replication_slots`.
         if server.running().is_none() && !server.directory.join(SLOT_SYNC_KEY).exists() {
@@ -226,6 +229,7 @@ impl DatabaseCopy {
             sight.facts.set("timeline", timeline.to_string());
         }
         sight.facts.set("port", running.port.clone());
+        (sight.facts).set(tls::IS_ON, note(tls::IS_ON).unwrap_or_default());
         for (fact, name) in [(STANDBY_SLOTS, "slots"), (SLOT_SYNC_KEY, SLOT_SYNC_KEY)] {
             sight.facts.set(fact, note(name).unwrap_or_default());
         }

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `closed` | no clients and no archiving; no standbys either while the note is empty |
 //! | `source` | the settings with which a standby follows its primary |
+//! | `tls` | this primary started with TLS, so its standbys insist on that |
 //! | `slots` | the nodes that have a replication slot on this primary |
 //! | `synchronized` | those nodes synchronize the failover slots of this primary |
 //! | `good.conf`, `good.hba` | the last valid versions of the administrator's files |
@@ -85,7 +86,7 @@ impl Setup<'_> {
 
     /// The port of the server, if the administrator's configuration does not choose it.
     pub(super) fn fixed_port(&self) -> Option<u16> {
-        let earlier = self.site.keeps_earlier_defaults.then_some(5432);
+        let earlier = (self.site.first_level < 3).then_some(5432);
         self.server.settings.port.or(earlier)
     }
 
@@ -124,9 +125,7 @@ impl Setup<'_> {
         let settings = &self.server.settings;
         match &settings.hba {
             Some(named) => named.clone(),
-            None if self.site.keeps_earlier_defaults => {
-                settings.config().with_file_name("pg_hba.conf")
-            }
+            None if self.site.first_level < 3 => settings.config().with_file_name("pg_hba.conf"),
             None => self.configured_hba(config),
         }
     }
@@ -243,7 +242,7 @@ primary_slot_name = ''
         let missing = || Trouble(format!("cannot read {}", file.display()));
         // Version 0.1.2 read `pg_hba.conf` as root. If that version created the group, the file may
         // be readable only by root.
-        let as_root = || files::read_pinned(&file).filter(|_| self.site.keeps_earlier_defaults);
+        let as_root = || files::read_pinned(&file).filter(|_| self.site.first_level < 3);
         let rules = self.server.read(&file).or_else(as_root);
         let rules = rules.ok_or_else(missing)?;
         Ok(with_absolute_paths(&rules, file.parent().unwrap_or(&file)))

@@ -1,5 +1,5 @@
 //! Turns TLS on for a server whose administrator has not decided about it, so that replication is
-//! encrypted. Standbys, `pg_rewind` and `pg_basebackup` use TLS whenever the primary offers it.
+//! encrypted.
 
 use super::config::quoted;
 use super::server::Server;
@@ -8,6 +8,21 @@ use crate::kinds::standby::{files, tool};
 
 /// The file with a self-signed certificate and its key. It is empty if the server lacks TLS.
 const KEY_FILE: &str = "tls.pem";
+
+/// The note and the fact of a primary that has started with TLS.
+pub(super) const IS_ON: &str = "tls";
+
+/// What a connection to such a primary demands. Channel binding proves by the password that the
+/// certificate is the primary's, so nothing has to verify it.
+pub(super) const CONNECTION_OPTIONS: &str = " sslmode=require channel_binding=require";
+
+/// Returns whether the server would start with TLS.
+pub(super) fn is_on(server: &Server) -> Result<bool, Trouble> {
+    Ok(match server.config().get("ssl") {
+        Some(value) => ["on", "true", "yes", "1"].contains(&&*value.to_lowercase()),
+        None => !default_settings(server)?.is_empty(),
+    })
+}
 
 /// Returns the default settings for TLS.
 pub(super) fn default_settings(server: &Server) -> Result<String, Trouble> {

@@ -96,8 +96,8 @@ pub struct Site {
     pub has_record: bool,
     /// Whether this node's copies are current and the primary is open to clients.
     pub is_confirmed: bool,
-    /// The group predates protocol level 3, and keeps its earlier defaults.
-    pub keeps_earlier_defaults: bool,
+    /// The protocol level at which the group first ran. It keeps the defaults of that level.
+    pub first_level: u32,
     /// A write is never acknowledged while only one copy has it.
     pub is_strict: bool,
     /// The secret with which the copies authenticate each other, from protocol level 7 on.

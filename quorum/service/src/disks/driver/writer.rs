@@ -247,15 +247,20 @@ impl Worker {
                 ReadPurpose::Claim,
                 (replica, &*self.keys),
             );
+            let may_refill = claim.is_of_a_set && claim.brought.is_some();
+            let lacks_key = may_refill
+                && (opened.as_mut()).is_ok_and(|(_, log)| log.decrypt(&*self.keys).is_err());
             // A shared disk without any trace of a log may have been put to another use.
             let has_no_root = matches!(opened, Err(OpenError::NoSuperblock { .. }))
                 || lun.is_hosted() && matches!(opened, Err(OpenError::NotALog));
-            damage = damage_in(&opened).or_else(|| has_no_root.then(|| "every superblock".into()));
+            damage = damage_in(&opened)
+                .or_else(|| has_no_root.then(|| "every superblock".into()))
+                .or_else(|| lacks_key.then(|| "values with a lost key".into()));
             if let Some(what) = &damage {
                 let storage = lun.owned_by(right.clone());
-                let restored = if !has_no_root {
+                let restored = if !has_no_root && !lacks_key {
                     restore(storage, &claim, replica, &*self.keys)?
-                } else if claim.is_of_a_set && claim.brought.is_some() {
+                } else if may_refill {
                     confirm_owner(&right, Some(lun))?;
                     self.create_empty_log(&storage)?;
                     Some((qlog::open(storage, &mut ())?, Replayed::default()))

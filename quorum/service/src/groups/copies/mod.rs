@@ -298,7 +298,7 @@ impl Replication {
                 is_confirmed: leading.is_some()
                     && closed.is_none()
                     && record.is_some_and(|one| one.is_current_on(&me.name)),
-                keeps_earlier_defaults: first_level < 3,
+                first_level,
                 secret: key.map(|key| PeerSecret(key.password(&format!("copies of {name}")))),
                 listen_on: (group.replicated().filter(|_| first_level >= 7))
                     .filter_map(listen_on)
