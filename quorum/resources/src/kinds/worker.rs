@@ -76,7 +76,9 @@ pub fn work(clear: bool) -> Outcome {
     let done = charge.and_then(|charge| {
         let (event_sender, events) = channel();
         let patience = Duration::from_millis(charge.patience_ms);
-        let guard = notifier.clone();
+        // The watchdog must not read the secrets, whose file system may be what hangs.
+        let (path, mask) = (notifier.path.clone(), Mask::default());
+        let guard = Notifier { path, mask };
         threads::spawn("watchdog", move || run_watchdog(&events, patience, &guard))
             .map_err(|why| Trouble(why.to_string()))?;
         let worker = Worker {
