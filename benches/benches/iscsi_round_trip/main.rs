@@ -65,7 +65,10 @@ fn ok_or_report<T>(found: Result<T>) -> Option<T> {
 /// Returns `target/release`, the directory in which this benchmark was built.
 fn build_dir() -> Result<PathBuf> {
     let own = std::env::current_exe()?;
-    let dir = own.ancestors().nth(2).context("a bench is in deps/")?;
+    let dir = own
+        .ancestors()
+        .nth(5)
+        .context("a bench is in build/PACKAGE/HASH/out")?;
     Ok(dir.to_owned())
 }
 

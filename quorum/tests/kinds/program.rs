@@ -154,9 +154,7 @@ fn the_example_in_python_repeats_a_job_while_it_is_online() {
 fn the_example_in_rust_waits_until_its_server_answers() {
     let test = "program::the_example_in_rust_waits_until_its_server_answers";
     // Cargo builds the examples for a full test run, but not when only these tests are selected.
-    let own = std::env::current_exe().unwrap();
-    let dir = own.parent().unwrap().parent().unwrap();
-    let example = dir.join("examples/answering_server");
+    let example = test_support::example("answering_server");
     if !example.exists() {
         let why = "the example is not built; `cargo test --workspace` builds it";
         return test_support::skip(why);

@@ -12,12 +12,7 @@ use std::time::Duration;
 
 /// Unpacks `image` into the file `image` of a new directory, and runs the example there.
 fn assert_first_line(image: &str, example: &str, arguments: &[&str], expected: &str) {
-    let own = std::env::current_exe().unwrap();
-    let program = own
-        .parent()
-        .unwrap()
-        .with_file_name("examples")
-        .join(example);
+    let program = test_support::example(example);
     if !program.exists() {
         return test_support::skip("the example is not built; `cargo test --workspace` builds it");
     }

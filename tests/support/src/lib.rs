@@ -41,6 +41,17 @@ pub fn skip(reason: &str) {
     print_uncaptured(&format!("SKIPPED {test}: {reason}"));
 }
 
+/// Returns where Cargo puts an example that was built with this test.
+///
+/// # Panics
+/// If the test program is not in `PROFILE/build/PACKAGE/HASH/out`.
+#[must_use]
+pub fn example(name: &str) -> std::path::PathBuf {
+    let own = std::env::current_exe().expect("the test program");
+    let profile = own.ancestors().nth(5).expect("Cargo's layout");
+    profile.join("examples").join(name)
+}
+
 /// Writes a line to standard error directly. The harness hides `eprintln!` if the test passes.
 ///
 /// # Panics

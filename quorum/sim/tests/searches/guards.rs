@@ -140,7 +140,7 @@ const DETECTORS: &[(Guard, Property, Detector)] = &[
     (
         Guard::RetakeNeverAfterPreempt,
         Takes,
-        Seed(Persistent, 3, 14),
+        Seed(Persistent, 3, 349),
     ),
     (Guard::RetakeNeedsOwnEpoch, Takes, Seed(Persistent, 3, 22)),
     (Guard::Spc2ProbesFullWait, Takes, Seed(Spc2, 3, 1)),
