@@ -124,6 +124,10 @@ const REGRESSION_SEEDS: &[(u64, &str)] = &[
         182_699_047_676_425,
         "a winner with one of four paths registered put off the others after its own reset",
     ),
+    (
+        280_099_138_228_491,
+        "a twin went on registering after it had seen that the key on its nexus had won",
+    ),
 ];
 
 #[test]

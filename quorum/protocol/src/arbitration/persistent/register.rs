@@ -53,6 +53,8 @@ pub(super) struct Registering {
     replaced: Option<Key>,
     /// Whether this node held the disk before anything was sent, and no twin's key is replaced.
     held: bool,
+    /// The holder's key when registering began.
+    first_holder: Option<Key>,
     /// The keys that were sent.
     pub(super) sent: Vec<Key>,
     /// Number of times that the disk rejected every candidate for the nexus's current key.
@@ -87,6 +89,7 @@ impl Persistent {
             todo: Vec::new(),
             replaced: None,
             held,
+            first_holder: self.seen.as_ref().and_then(|seen| seen.reservation?.key),
             sent: Vec::new(),
             exhausted: 0,
             sent_before_exhaustion: Vec::new(),
@@ -105,8 +108,17 @@ impl Persistent {
         let by_another = |held: &Reservation| held.key.is_some_and(|key| !own(&key));
         let is_peer = |key| matches!(self.owner_of(key), KeyOwner::Peer(_));
         let was_preempted = matches!(&self.phase, Phase::Registering(it) if it.was_preempted);
+        // Replacing its key would depose it, so it has to be tested with a canary first.
+        let is_winning_twin = |key| {
+            let is_new =
+                matches!(&self.phase, Phase::Registering(it) if it.first_holder != Some(key));
+            is_new && self.may_be_twins(key)
+        };
         match state.reservation.filter(by_another) {
             Some(held) if self.term().is_some() => self.depose(Some(held)),
+            Some(held) if held.key.is_some_and(is_winning_twin) => {
+                self.on_race_lost(Some(held), None);
+            }
             Some(held) if was_preempted && held.key.is_some_and(is_peer) => {
                 self.on_race_lost(Some(held), None);
             }
