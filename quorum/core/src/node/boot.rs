@@ -13,6 +13,8 @@
 //! running, or to a node that has been a member since it booted.
 
 use super::{Node, Now};
+use crate::database::Database;
+use crate::ids::Position;
 use crate::views::DiskPlace;
 
 /// What a driver knows about a machine on which no service has ended the wait since the boot.
@@ -22,6 +24,24 @@ pub struct FreshBoot {
     pub own_disk: String,
     /// Whether that disk was last used on other hardware.
     pub has_other_hardware: bool,
+    /// The position of the log on that disk, if that log has no other voter.
+    pub sole_voter_at: Option<Position>,
+}
+
+impl FreshBoot {
+    /// Describes a boot on the usual hardware. `log` is the content of the node's own disk.
+    #[must_use]
+    pub fn new(own_disk: String, log: Option<&Database>) -> Self {
+        let has_no_other = |log: &&Database| {
+            let set = log.views().cluster.disks.as_ref();
+            set.is_some_and(|set| set.forms_quorum(|wwid| wwid == own_disk))
+        };
+        Self {
+            sole_voter_at: log.filter(has_no_other).map(Database::position),
+            has_other_hardware: false,
+            own_disk,
+        }
+    }
 }
 
 /// Why a node waits for another node after its boot.
@@ -91,6 +111,8 @@ impl Node {
             Some(set) => is_alone(&set.present) || is_alone(&set.next) || is_alone(&set.wanted),
             None => views.cluster.disk.as_ref() == Some(&boot.own_disk),
         };
+        // The replica may lack even the start of that change.
+        let decides = decides || boot.sole_voter_at > Some(self.replica().position());
         let mut nodes = views.nodes.values();
         (decides && nodes.any(|node| node.number != self.me && !node.evicted))
             .then_some(PeerWait::SoleVoter)

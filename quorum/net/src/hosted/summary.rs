@@ -163,12 +163,23 @@ fn fetch(lun: &Lun, reading: ReadPurpose, replica: &Database) -> io::Result<Opti
     Ok(Some(summary))
 }
 
+impl HostedUnit {
+    /// Returns the database in the log as it is stored, or `None` if the log cannot be read.
+    pub fn stored_database(&self) -> Option<Database> {
+        self.replay().map(|(_, database)| database)
+    }
+
+    fn replay(&self) -> Option<(Recovered<impl Storage + use<>>, Database)> {
+        let mut replayed = Replayed::default();
+        let log = qlog::open(self.blocks(), &mut replayed).ok()?;
+        Some((log, replayed.into_database()?))
+    }
+}
+
 impl Summary {
     fn of(unit: &HostedUnit, known: u64) -> Option<Self> {
         let _alone = lock(&REPLAY_LOCK);
-        let mut replayed = Replayed::default();
-        let log = qlog::open(unit.blocks(), &mut replayed).ok()?;
-        let database = replayed.into_database()?;
+        let (log, database) = unit.replay()?;
         let bytes = (database.digest() != known).then(|| database.to_bytes());
         Some(Self {
             outline: log.outline(),

@@ -100,10 +100,13 @@ impl World {
 
     /// Returns what the service tells a node whose machine has booted.
     pub(super) fn fresh_boot(&self, machine: u8) -> FreshBoot {
-        FreshBoot {
-            own_disk: self.hosted.iter().map(|_| wwid(machine)).collect(),
-            has_other_hardware: false,
-        }
+        let log = self
+            .disk_of(machine)
+            .and_then(|own| self.disks[own].log.read());
+        FreshBoot::new(
+            self.hosted.iter().map(|_| wwid(machine)).collect(),
+            log.as_ref(),
+        )
     }
 
     pub(super) fn disk_of(&self, machine: u8) -> Option<usize> {

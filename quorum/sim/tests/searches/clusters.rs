@@ -52,6 +52,7 @@ fn regression_seeds_keep_the_invariants() {
     //   without the promises, which it had never given.
     // * A readmitted machine never learned of its admission, and contended based on the log of its
     //   earlier membership.
+    // * A clone contended, because only its disk knew that it had become the sole voter.
     for seed in [
         3_646_718_133,
         7_000_174,
@@ -59,6 +60,7 @@ fn regression_seeds_keep_the_invariants() {
         881_501_696,
         5_000_069,
         9_010_543,
+        970_101_433,
     ] {
         let report = run(seed, Guards::default(), false);
         assert!(

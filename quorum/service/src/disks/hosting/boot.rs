@@ -18,9 +18,13 @@ impl Hosting {
     pub(crate) fn fresh_boot(&self, run: &Path) -> Option<FreshBoot> {
         let passed = std::fs::read_to_string(run.join(FILE));
         let has_passed = passed.is_ok_and(|boot| boot == boot_id().unwrap_or_default());
-        (!has_passed).then(|| FreshBoot {
-            own_disk: self.own.wwid(),
+        if has_passed {
+            return None;
+        }
+        let log = self.own.unit().and_then(|unit| unit.stored_database());
+        Some(FreshBoot {
             has_other_hardware: self.own.unit().is_some_and(|it| it.has_other_hardware()),
+            ..FreshBoot::new(self.own.wwid(), log.as_ref())
         })
     }
 
