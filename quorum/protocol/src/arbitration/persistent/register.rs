@@ -104,26 +104,32 @@ impl Persistent {
     /// Handles a state that was read during registration. An owner stops if another node holds the
     /// disk, because registering again would let its own in-flight writes through.
     pub(super) fn on_state_while_registering(&mut self, state: &PersistentState) {
+        if let Some(key) = self.twin_that_has_won(state) {
+            // Replacing that key would depose the twin. The next probe tests it with a canary.
+            self.paths.forget(key);
+            return self.rest_for(self.dispatch.config.times.challenge_wait);
+        }
         let own = |key: &Key| self.key == Some(*key) || self.paths.own_keys().contains(key);
         let by_another = |held: &Reservation| held.key.is_some_and(|key| !own(&key));
         let is_peer = |key| matches!(self.owner_of(key), KeyOwner::Peer(_));
         let was_preempted = matches!(&self.phase, Phase::Registering(it) if it.was_preempted);
-        // Replacing its key would depose it, so it has to be tested with a canary first.
-        let is_winning_twin = |key| {
-            let is_new =
-                matches!(&self.phase, Phase::Registering(it) if it.first_holder != Some(key));
-            is_new && self.may_be_twins(key)
-        };
         match state.reservation.filter(by_another) {
             Some(held) if self.term().is_some() => self.depose(Some(held)),
-            Some(held) if held.key.is_some_and(is_winning_twin) => {
-                self.on_race_lost(Some(held), None);
-            }
             Some(held) if was_preempted && held.key.is_some_and(is_peer) => {
                 self.on_race_lost(Some(held), None);
             }
             Some(_) | None => self.register_after_read(),
         }
+    }
+
+    /// Returns the holder's key if a twin has taken the disk since this challenger began to register.
+    fn twin_that_has_won(&self, state: &PersistentState) -> Option<Key> {
+        let (Phase::Registering(registering), key) = (&self.phase, state.reservation?.key?) else {
+            return None;
+        };
+        let is_new = registering.first_holder != Some(key) && !registering.sent.contains(&key);
+        let is_twins = self.owner_of(key) == KeyOwner::OwnNode && !self.twins.vouches_for(key);
+        (is_new && is_twins && registering.retake.is_none()).then_some(key)
     }
 
     /// Starts registering all paths with a key that has never been used.

@@ -195,7 +195,7 @@ impl Persistent {
         self.dispatch.config.policy.wait && self.twins.deferred_for.replace(key) != Some(key)
     }
 
-    fn rest_for(&mut self, span: Duration) {
+    pub(super) fn rest_for(&mut self, span: Duration) {
         let until = self.dispatch.now + span;
         self.phase = Phase::Resting { until };
     }

@@ -365,6 +365,16 @@ impl Paths {
             .find(|key| !path.tried.contains(&Some(*key)))
     }
 
+    /// Stops counting `key` as this node's.
+    pub(super) fn forget(&mut self, key: Key) {
+        for path in &mut self.list {
+            path.guesses.retain(|guess| *guess != Some(key));
+            if path.guesses.is_empty() {
+                path.guesses.push(None);
+            }
+        }
+    }
+
     /// Records that no key of this node is registered.
     pub(super) fn set_none_registered(&mut self) {
         for path in &mut self.list {
