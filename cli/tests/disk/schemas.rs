@@ -77,6 +77,7 @@ fn every_document_of_disk_meets_its_schema() {
 }
 
 #[test]
+#[cfg(feature = "cluster")]
 fn a_schema_rejects_unknown_fields_and_distinguishes_null_from_absent() {
     let schema = published_schema("cluster-plan");
     let group = json!({ "group": "web", "from": "a", "to": null, "why": null, "after_ms": null });
