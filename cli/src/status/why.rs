@@ -15,7 +15,7 @@ use qctl_toolkit::common::screen::Screen;
 use qctl_toolkit::common::table::{Column, Table, styled};
 use quorum_api::documents::{Condition, ParentGroup, Status};
 use quorum_api::requests::GetEvents;
-use quorum_core::conditions::Kind;
+use quorum_core::conditions::{Kind, Severity};
 use quorum_service::base::journal::Event;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -100,6 +100,7 @@ impl Args {
         let printed = CapturedOutput::fetch_for_names(&self.host, &status, &names);
         fencing.retain(|group, _| names.contains(&group.as_str()));
         context.output.report(&Reasons {
+            is_overview: self.name.is_none(),
             fencing,
             printed,
             problems: status.problems,
@@ -275,6 +276,9 @@ fn related_events(events: &[Event], name: &str, nodes: &BTreeSet<&str>) -> Vec<B
 /// The reasons for the cluster's state, as one node knows them.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Reasons {
+    /// Whether everything that is wrong was asked for.
+    #[serde(skip)]
+    is_overview: bool,
     /// The problems of the whole cluster, each described in a few words.
     problems: Vec<String>,
     /// The conditions, the worst first. Absent for a service up to version 0.1.3.
@@ -285,6 +289,28 @@ pub(crate) struct Reasons {
     fencing: super::fencing::Fencing,
     #[serde(flatten)]
     printed: CapturedOutput,
+}
+
+impl Reasons {
+    /// Returns the problems that belong to none of the explained subjects.
+    fn remaining_problems(&self) -> Vec<&str> {
+        // These can be the cause of anything, so they also follow the explanation of one name.
+        let is_slow_disk = |one: &Condition| one.kind == Kind::DiskSlow.name();
+        let is_general = |one| is_slow_disk(one) || super::profile_advice::is_open_change(one);
+        let explained = BTreeSet::from_iter(self.reasons.iter().map(|one| &one.name));
+        let all = self.conditions.iter().flatten();
+        let (shown, mut rest): (Vec<_>, Vec<_>) =
+            all.partition(|one| explained.contains(&one.subject));
+        // One node's measurement of a slow disk stands for all.
+        let mut has_slow_disk = shown.into_iter().any(is_slow_disk);
+        rest.retain(|one| !is_slow_disk(one) || !std::mem::replace(&mut has_slow_disk, true));
+        let is_asked_for =
+            |one: &Condition| self.is_overview && one.severity != Severity::Warning.name();
+        rest.into_iter()
+            .filter(|one| is_asked_for(one) || is_general(one))
+            .map(|one| one.text.as_str())
+            .collect()
+    }
 }
 
 impl Report for Reasons {
@@ -336,20 +362,9 @@ impl Report for Reasons {
             }
             table.write_for(screen, page)?;
         }
-        // A slow disk can be the cause of anything above, whichever node has measured it.
-        let conditions = self.conditions.iter().flatten();
-        let slow = Vec::from_iter(conditions.filter(|one| one.kind == Kind::DiskSlow.name()));
-        let is_shown =
-            |one: &&Condition| self.reasons.iter().any(|shown| shown.name == one.subject);
-        if let Some(first) = slow.first().filter(|_| !slow.iter().any(is_shown)) {
+        for text in self.remaining_problems() {
             writeln!(page)?;
-            screen.write_line(page, "", &first.text)?;
-        }
-        // So can a change of the profile, which keeps every group from starting or moving.
-        let mut conditions = self.conditions.iter().flatten();
-        if let Some(change) = conditions.find(|one| super::profile_advice::is_open_change(one)) {
-            writeln!(page)?;
-            screen.write_line(page, "", &change.text)?;
+            screen.write_line(page, "", text)?;
         }
         self.printed.write(screen, page)
     }

@@ -239,6 +239,13 @@ fn restored_machines_are_told_to_recover() {
         assert!(next.contains("qctl cluster recover"), "{page}");
     }
     assert!(world.text("a", "why").contains("restored from backups"));
+
+    // The explanation of a node does not replace the problem of the disks.
+    world.kill_host("b");
+    let page = until("the explanation of b", || {
+        Some(world.text("a", "why")).filter(|page| page.starts_with("b is offline"))
+    });
+    assert!(page.contains("restored from backups"), "{page}");
 }
 
 #[test]
