@@ -10,7 +10,7 @@ mod settling;
 
 use qlog::{Cluster, Format, Storage};
 use quorum::election::{
-    Election, Error, ErrorKind, Leader, Pending, Profile, Rejection, State, StateError,
+    Election, Error, ErrorKind, Leader, Pending, Profile, Rejection, State, StateError, Takeover,
 };
 use quorum::lun::{Lun, LunStorage};
 use quorum::testing::Disk;
@@ -187,6 +187,19 @@ fn leader_repairs_a_bad_sector_before_its_successor_needs_it() {
     ok(leader.resign());
     let second = node(&disk, 2);
     assert_eq!(ok(add(&ok(second.campaign()))), 3);
+}
+
+#[test]
+fn waiting_candidate_emits_its_verdict() {
+    let (disk, (sender, verdicts)) = (Disk::new().unwrap(), channel());
+    let first = node(&disk, 1);
+    let _leader = ok(first.campaign());
+    let second = disk.election(2).on_event(move |event| {
+        let _test_is_over = event.takeover().map(|it| sender.send(it.clone()));
+    });
+    let second = second.open::<Count>().unwrap();
+    let _campaign = second.campaign();
+    assert_eq!(verdicts.recv_timeout(TIMEOUT), Ok(Takeover::Ready));
 }
 
 /// All records since the last empty one.

@@ -8,6 +8,7 @@ use super::record::{Record, What};
 use crate::metrics::{Histogram, Page, as_f64};
 use quorum_arbiter::arbiter::{Ownership, now};
 use quorum_arbiter::host::presence::{CHALLENGER_EXPIRY, Presence};
+use quorum_arbiter::rehearsal::Takeover;
 use quorum_protocol::arbitration::is_canary;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -131,6 +132,10 @@ impl LiveStatus {
             What::Registered { path, .. } => {
                 state.paths.insert(*path, true);
             }
+            // Only an owner reports that a path is lost. A waiting node registers all the time.
+            What::Trouble { path, .. } if before == Stage::Contending => {
+                state.paths.insert(*path, false);
+            }
             What::Removed { registration, .. } => {
                 state.removed += 1;
                 if let Some(node) = registration.node.filter(|node| *node != record.node) {
@@ -163,6 +168,11 @@ impl LiveStatus {
         changed
     }
 
+    /// Sets the verdict on this node's takeover.
+    pub(super) fn set_takeover(&self, takeover: Takeover) {
+        self.lock().presence.takeover = takeover;
+    }
+
     /// Ends the term before the arbiter reports that it has stopped.
     pub(super) fn end_term(&self) {
         let mut state = self.lock();
@@ -192,6 +202,20 @@ impl LiveStatus {
             "qctl_disk_owner",
             "1 while this node owns the disk.",
             &[(disk, is(Stage::Owner))],
+        );
+        page.gauge(
+            "qctl_command_frozen",
+            "1 while the command is frozen, because ownership of the disk is unconfirmed.",
+            &[(disk, is(Stage::Frozen))],
+        );
+        let verdict = (state.stage == Stage::Contending).then(|| presence.takeover.name());
+        let labels = Takeover::NAMES.map(|name| [disk, &[("verdict", name)]].concat());
+        let samples = labels.iter().zip(Takeover::NAMES);
+        let samples = samples.map(|(labels, name)| (&labels[..], f64::from(verdict == Some(name))));
+        page.gauge(
+            "qctl_takeover",
+            "While this node waits, 1 for the verdict on its takeover: ready, would-fail or unknown.",
+            &Vec::from_iter(samples),
         );
         if let Some(ownership) = &state.ownership {
             let age = at.saturating_since(ownership.last_proof()).as_secs_f64();

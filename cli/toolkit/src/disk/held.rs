@@ -12,6 +12,7 @@ use crate::common::output::{
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::presence;
 use quorum_arbiter::host::presence::Presence;
+use quorum_arbiter::rehearsal::Takeover;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -135,6 +136,11 @@ struct HeldDisk<'a> {
     /// Why `--freeze-for` does not protect the command at present, and what to do. Null if it
     /// does, or is not used.
     freeze_protection_off: Option<&'static str>,
+    /// Whether this machine could take the disk over. Null unless the state is `contending`.
+    #[schemars(extend("enum" = ["unknown", "ready", "would-fail", null]))]
+    takeover: Option<&'static str>,
+    /// That verdict in words, with the cause and the cure of a failure.
+    takeover_words: Option<String>,
 }
 
 impl Report for List {
@@ -158,6 +164,8 @@ impl Report for List {
                 by: *by,
                 pid: (presence.pid > 0).then_some(presence.pid),
                 freeze_protection_off: protection_warning(presence),
+                takeover: presence.standby().map(Takeover::name),
+                takeover_words: presence.standby().map(Takeover::to_string),
             });
         let document = Document {
             disks: disks.collect(),
@@ -191,6 +199,13 @@ impl Report for List {
             };
             let (node, cluster) = (presence.node, &presence.cluster);
             writeln!(page, "node        {node} of cluster {cluster}, {by}")?;
+            if let Some(takeover) = presence.standby() {
+                let paint = match takeover {
+                    Takeover::Ready => HEALTHY_STYLE,
+                    Takeover::Unknown | Takeover::WouldFail { .. } => WARNING_STYLE,
+                };
+                writeln!(page, "standby     {paint}{takeover}{paint:#}")?;
+            }
             if !presence.waiting.is_empty() {
                 writeln!(page, "waiting     {}", format_nodes(&presence.waiting))?;
             }

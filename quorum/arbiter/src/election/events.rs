@@ -4,6 +4,7 @@
 use super::{Builder, Error};
 use crate::arbiter::{ArbiterEvent, SerialNotice};
 use crate::process::threads;
+use crate::rehearsal::Takeover;
 use quorum_protocol::arbitration::{self, BarrierKind};
 use std::fmt;
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -16,6 +17,7 @@ const BACKLOG_MAX: usize = 1024;
 pub struct Event {
     level: Level,
     text: String,
+    takeover: Option<Takeover>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,6 +33,13 @@ impl Event {
     #[must_use]
     pub fn is_warning(&self) -> bool {
         self.level == Level::Warning
+    }
+
+    /// Returns the new verdict, if the event reports whether this waiting node could take over.
+    /// Before the first such event, the verdict is [`Takeover::Unknown`].
+    #[must_use]
+    pub const fn takeover(&self) -> Option<&Takeover> {
+        self.takeover.as_ref()
     }
 }
 
@@ -60,8 +69,20 @@ impl Events {
     }
 
     pub(super) fn emit(&self, level: Level, what: impl fmt::Display) {
-        let text = what.to_string();
-        let _dropped_if_full = self.0.try_send(Event { level, text });
+        self.send(level, what.to_string(), None);
+    }
+
+    /// Emits a verdict. It is no warning, because the step that fails has one.
+    pub(super) fn emit_takeover(&self, takeover: Takeover) {
+        self.send(Level::Info, takeover.to_string(), Some(takeover));
+    }
+
+    fn send(&self, level: Level, text: String, takeover: Option<Takeover>) {
+        let _dropped_if_full = self.0.try_send(Event {
+            level,
+            text,
+            takeover,
+        });
     }
 }
 

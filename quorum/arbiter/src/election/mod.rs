@@ -41,6 +41,7 @@ mod term;
 mod timing;
 mod writer;
 
+pub use crate::rehearsal::Takeover;
 pub use builder::Builder;
 pub use error::{Error, ErrorKind, Rejection};
 pub use events::Event;

@@ -5,6 +5,7 @@ use super::candidate::Candidate;
 use super::lock;
 use super::term::Message;
 use crate::host::presence::{CHALLENGER_EXPIRY, Presence, PresenceFile, Program};
+use crate::rehearsal::Takeover;
 use quorum_protocol::Instant;
 use quorum_protocol::arbitration::{Event, is_canary};
 use std::collections::BTreeMap;
@@ -41,6 +42,14 @@ impl Listing {
             presence,
             file,
             challengers: BTreeMap::new(),
+        }
+    }
+
+    /// Shows and emits a new verdict on this node's takeover.
+    pub(super) fn set_takeover(&self, candidate: &Candidate, takeover: Takeover) {
+        if std::mem::replace(&mut lock(&self.presence).takeover, takeover.clone()) != takeover {
+            self.file.iter().for_each(PresenceFile::refresh);
+            candidate.events.emit_takeover(takeover);
         }
     }
 

@@ -17,7 +17,7 @@ use super::{Error, ErrorKind, Leader, State, lock};
 use crate::arbiter::{Arbiter, ArbiterEvent, Notice, now};
 use crate::hand_over::Successor;
 use crate::process::threads;
-use crate::rehearsal::{Report, WaitingRehearsal};
+use crate::rehearsal::{Takeover, Update, WaitingRehearsal};
 use qlog::maintenance::Ending;
 use quorum_protocol::arbitration::{Event, Stopped};
 use quorum_protocol::tenancy::{Input, LogPlace, Output, Phase, Setup, Tenancy};
@@ -47,6 +47,7 @@ pub(super) enum Message {
     Drained,
     LeaderDropped,
     HandOverReported,
+    Takeover(Takeover),
     /// An operator wants another node to lead.
     HandOverRequested(Successor),
 }
@@ -128,7 +129,7 @@ pub(super) fn run<S: State + 'static>(
     let write = move || Writer::new(shared, of_writer, contents, queue, inbox).run();
     threads::spawn("election-log", write).map_err(|_| Error::thread_failed())?;
     term.forward_notices()?;
-    let _rehearsal = rehearse(candidate, &term.arbiter)?;
+    let _rehearsal = rehearse(candidate, &term.arbiter, term.inbox.clone())?;
     let tick = TICK_MAX.min(candidate.times().self_stop / 4);
     while !term.tenancy.is_over() {
         term.tick();
@@ -138,6 +139,7 @@ pub(super) fn run<S: State + 'static>(
             term.handle(message);
         }
     }
+    term.listing.set_takeover(candidate, Takeover::Unknown);
     let end = term.finish();
     if stopwatch.is_running() {
         // The writer may never return, and its devices keep this node's next term off the disk.
@@ -147,16 +149,17 @@ pub(super) fn run<S: State + 'static>(
 }
 
 /// Rehearses the takeover while this node waits, and reports what would fail.
-fn rehearse(candidate: &Arc<Candidate>, arbiter: &Arbiter) -> Result<WaitingRehearsal, Error> {
+fn rehearse(
+    candidate: &Arc<Candidate>,
+    arbiter: &Arbiter,
+    inbox: Sender<Message>,
+) -> Result<WaitingRehearsal, Error> {
     let (opener, reporter) = (Arc::clone(candidate), Arc::clone(candidate));
     let open = Box::new(move || opener.open_again().ok());
-    let report = move |report: Report| {
-        let level = if report.has_ended {
-            Level::Info
-        } else {
-            Level::Warning
-        };
-        reporter.events.emit(level, report);
+    let report = move |update| match update {
+        Update::Step(report) if report.has_ended => reporter.events.emit(Level::Info, report),
+        Update::Step(report) => reporter.events.emit(Level::Warning, report),
+        Update::Verdict(takeover) => drop(inbox.send(Message::Takeover(takeover))),
     };
     WaitingRehearsal::start(arbiter, &candidate.settings.config, Some(open), report)
         .map_err(|_| Error::thread_failed())
@@ -268,6 +271,7 @@ impl<S> Term<'_, S> {
                     self.stop();
                 }
             }
+            Message::Takeover(takeover) => self.listing.set_takeover(self.candidate, takeover),
             Message::Drained => {
                 if let Some(resignation) = &mut self.resignation {
                     resignation.doubt = None;

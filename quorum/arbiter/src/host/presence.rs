@@ -5,6 +5,7 @@
 
 use super::files::DEFAULT_MODE;
 use crate::hand_over::{Successor, take_request};
+use crate::rehearsal::Takeover;
 use quorum_host::pinned::split;
 use scsi::host::files::{Readers, create_for};
 use scsi::host::lock_file::has_writers;
@@ -93,9 +94,17 @@ pub struct Presence {
     /// Whether the process obeys a [request](crate::hand_over) to hand the disk over.
     #[serde(default)]
     pub takes_requests: bool,
+    /// The last verdict on this node's takeover. Read it through [`Self::standby`].
+    #[serde(default)]
+    pub takeover: Takeover,
 }
 
 impl Presence {
+    /// Returns whether the process could take over, if it waits for the disk.
+    pub fn standby(&self) -> Option<&Takeover> {
+        (self.state == "contending").then_some(&self.takeover)
+    }
+
     /// Returns whether the process holds the disk. If so, the disk refuses all other nodes.
     pub fn holds_disk(&self) -> bool {
         matches!(self.state.as_str(), "held" | "owner")

@@ -73,9 +73,6 @@ const TRANSFER_BYTES_MIN: usize = 4096;
 /// and error, since a rejected read changes nothing.
 pub const READ_BYTES_MAX: usize = 4 << 20;
 
-/// The size of the first transfers to a hosted disk, whose link may be slow.
-const HOSTED_FIRST_TRANSFER_BYTES: usize = 32 << 10;
-
 /// How long a read may go without progress before it fails, if its size cannot be reduced further.
 const READ_STALL_MAX: Duration = Duration::from_secs(2);
 
@@ -214,18 +211,14 @@ impl Lun {
             })
             .min();
         let pace = |most: usize| {
-            let most = adapter_bytes.unwrap_or(most);
-            let (first, most) = match hosted {
-                Some(_) => (HOSTED_FIRST_TRANSFER_BYTES, TRANSFER_BYTES_MAX),
-                None => (most, most),
-            };
-            Mutex::new(TransferSizer::new(
-                first,
-                most,
-                size.block_bytes as usize,
-                timeout,
-            ))
+            let most = hosted.map_or(adapter_bytes.unwrap_or(most), |_| TRANSFER_BYTES_MAX);
+            TransferSizer::new(most, size.block_bytes as usize, timeout)
         };
+        let (mut reads, mut writes) = (pace(READ_BYTES_MAX), pace(TRANSFER_BYTES_MAX));
+        reads.restart();
+        if hosted.is_some() {
+            writes.restart();
+        }
         let shared = Shared {
             paths,
             wwid: disk.and_then(|disk| disk.identity.wwid.clone()),
@@ -236,8 +229,8 @@ impl Lun {
             may_be_swapped: hosted.is_none()
                 && (disk.iter().flat_map(|disk| &disk.paths))
                     .all(|it| it.way != AccessMethod::Nvme),
-            reads: pace(READ_BYTES_MAX),
-            writes: pace(TRANSFER_BYTES_MAX),
+            reads: Mutex::new(reads),
+            writes: Mutex::new(writes),
         };
         let bytes = size.blocks.saturating_mul(u64::from(size.block_bytes));
         Ok(Self {
@@ -306,6 +299,9 @@ impl Lun {
     /// Returns a writable storage for the owner.
     #[must_use]
     pub fn owned_by(&self, ownership: Ownership) -> LunStorage {
+        // The link may have slowed down, and one long transfer would now cost the disk.
+        lock(&self.shared.reads).restart();
+        lock(&self.shared.writes).restart();
         self.last_write_is_readable.store(false, Ordering::Release);
         LunStorage::new(self.clone(), AccessRight::Owned(ownership))
     }

@@ -3,11 +3,17 @@
 //! A long transfer over a slow link exceeds its own timeout, and delays the arbitration commands
 //! queued behind it. Each transfer is therefore compared with the fastest one, and the size adapts
 //! to the extra time. High latency alone does not reduce the size.
+//!
+//! A transfer cannot be recalled: after its timeout, its data still occupies the link. So the size
+//! starts small, and doubles only once the link has carried the previous one in time.
 
 use std::time::Duration;
 
 /// Smaller commands would spend all their time on round trips.
 const BYTES_MIN: usize = 16 << 10;
+
+/// The size with which a link of unknown speed is tried.
+const FIRST_BYTES: usize = 32 << 10;
 
 /// A size that has timed out is tried again only after this many commands.
 const COOLDOWN_COMMANDS: u32 = 256;
@@ -26,9 +32,9 @@ pub(super) struct TransferSizer {
 }
 
 impl TransferSizer {
-    pub(super) fn new(first: usize, bytes_max: usize, block: usize, timeout: Duration) -> Self {
+    pub(super) fn new(bytes_max: usize, block: usize, timeout: Duration) -> Self {
         Self {
-            bytes: first.max(block),
+            bytes: bytes_max.max(block),
             bytes_min: BYTES_MIN.max(block),
             bytes_max,
             timeout,
@@ -39,6 +45,11 @@ impl TransferSizer {
 
     pub(super) const fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Forgets how fast the link has been.
+    pub(super) fn restart(&mut self) {
+        self.bytes = self.bytes.min(FIRST_BYTES.max(self.bytes_min));
     }
 
     pub(super) const fn set_timeout(&mut self, timeout: Duration) {
@@ -98,7 +109,7 @@ mod tests {
 
     /// Returns the size in KiB after many commands over a link with this round trip and rate.
     fn settled_size_kib(round_trip_ms: u64, megabits: u64) -> usize {
-        let mut pace = TransferSizer::new(4 << 20, 4 << 20, 512, TIMEOUT);
+        let mut pace = TransferSizer::new(4 << 20, 512, TIMEOUT);
         let time = |bytes: usize| {
             Duration::from_millis(round_trip_ms)
                 + Duration::from_micros(bytes as u64 * 8 / megabits)
@@ -122,8 +133,21 @@ mod tests {
     }
 
     #[test]
+    fn after_a_restart_no_transfer_outlasts_a_command() {
+        for megabits in [2, 4, 10, 100, 1000] {
+            let mut pace = TransferSizer::new(4 << 20, 512, TIMEOUT);
+            pace.restart();
+            for _ in 0..20 {
+                let time = Duration::from_micros(pace.bytes() as u64 * 8 / megabits);
+                assert!(time <= TIMEOUT, "{} at {megabits} Mbit/s", pace.bytes());
+                pace.record_transfer(pace.bytes(), time);
+            }
+        }
+    }
+
+    #[test]
     fn size_recovers_up_to_the_limit_of_the_unit() {
-        let mut pace = TransferSizer::new(4 << 20, 4 << 20, 512, TIMEOUT);
+        let mut pace = TransferSizer::new(4 << 20, 512, TIMEOUT);
         assert!(pace.shrink_after_refusal(4 << 20, 256 << 10));
         while pace.shrink_after_timeout(pace.bytes()) {}
         assert_eq!(pace.bytes(), BYTES_MIN);

@@ -9,12 +9,14 @@
 //!   that a challenge needs.
 
 mod stand_ins;
+mod takeover;
 #[cfg(test)]
 mod tests;
 mod transfers;
 mod waiting;
 
-pub use waiting::{Report, WaitingRehearsal};
+pub use takeover::Takeover;
+pub use waiting::{Report, Update, WaitingRehearsal};
 
 use crate::host::now;
 use crate::process::threads::map_concurrently;

@@ -132,23 +132,36 @@ impl PathPass<'_> {
         };
         let blocks_of = |bytes: u64| u32::try_from(bytes / u64::from(block_bytes)).unwrap_or(0);
         let most = blocks_of(bytes.min(self.plan.bytes_max as u64)).max(1);
-        let mut blocks = blocks_of(TRANSFER_BYTES_MIN as u64).clamp(1, most);
-        let (bound, mut proven) = (self.plan.transfer_bound, None);
+        let least = blocks_of(TRANSFER_BYTES_MIN as u64).clamp(1, most);
+        let send = |pass: &mut Self, blocks: u32| {
+            send(
+                pass,
+                blocks,
+                &mut vec![0; blocks as usize * block_bytes as usize],
+            )
+        };
+        let (bound, mut blocks) = (self.plan.transfer_bound, least);
         loop {
-            let mut buffer = vec![0; blocks as usize * block_bytes as usize];
-            let took = match (send(self, blocks, &mut buffer), proven) {
-                (Ok(took), _) if took <= bound => took,
-                (Ok(took), None) => return Outcome::Failed(Cause::Slow { took, bound }),
-                (Err(outcome), None) => return outcome,
-                (Err(lost), Some(_)) if self.is_wedged => return lost,
-                // A log would continue with the shorter length.
-                (Ok(_) | Err(_), Some(took)) => return Outcome::Proven { took },
+            let took = match send(self, blocks) {
+                Ok(took) if took <= bound => took,
+                Ok(took) if blocks == least => return Outcome::Failed(Cause::Slow { took, bound }),
+                Err(outcome) if blocks == least || self.is_wedged => return outcome,
+                Ok(_) | Err(_) => break,
             };
-            let next_excess = took.saturating_sub(latency) * GROWTH;
-            if blocks == most || next_excess > self.plan.times.command_bound / 2 {
+            if blocks == most {
                 return Outcome::Proven { took };
             }
-            (blocks, proven) = ((blocks * GROWTH).min(most), Some(took));
+            if took.saturating_sub(latency) * GROWTH > self.plan.times.command_bound / 2 {
+                break;
+            }
+            blocks = (blocks * GROWTH).min(most);
+        }
+        // A log would continue with short transfers. The first one says little about those, because
+        // a rate limit lets a burst pass.
+        match send(self, least) {
+            Ok(took) if took <= bound => Outcome::Proven { took },
+            Ok(took) => Outcome::Failed(Cause::Slow { took, bound }),
+            Err(outcome) => outcome,
         }
     }
 

@@ -1,15 +1,17 @@
 //! The thread that rehearses for `qctl arbitrate` or an election, until the node holds the disk.
 //!
 //! Such a node challenges all the time, which times its changes and tests its nexus. The thread adds
-//! the transfers, and reports each failure once, and its end.
+//! the transfers, and reports the start and the end of each failure, and each new verdict.
 
-use super::{Plan, Session, rehearse};
+use super::{Plan, Session, Takeover, rehearse};
 use crate::arbiter::{Arbiter, ChangeWatch};
 use crate::host::now;
 use crate::lun::TRANSFER_BYTES_MAX;
 use crate::process::threads;
 use quorum_protocol::arbitration::Config;
-use quorum_protocol::arbitration::rehearsal::{Failure, Outcome, RETRY_INTERVAL, Rehearsal, Step};
+use quorum_protocol::arbitration::rehearsal::{
+    Failure, Outcome, RETRY_INTERVAL, Rehearsal, Step, Verdict,
+};
 use quorum_protocol::times::Times;
 use scsi::disk::Disk;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -18,6 +20,15 @@ use std::{fmt, io};
 
 /// The shortest wait before the first pass. A node that wins at once then opens nothing.
 const FIRST_DELAY_MIN: Duration = Duration::from_secs(5);
+
+/// A change in what the rehearsal knows.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Update {
+    /// A step has begun to fail, or works again.
+    Step(Report),
+    /// The verdict has changed. It begins as [`Takeover::Unknown`].
+    Verdict(Takeover),
+}
 
 /// The start or the end of a failure.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -66,7 +77,7 @@ impl WaitingRehearsal {
         arbiter: &Arbiter,
         config: &Config,
         open: Option<Open>,
-        report: impl Fn(Report) + Send + 'static,
+        report: impl Fn(Update) + Send + 'static,
     ) -> io::Result<Self> {
         let worker = Worker {
             changes: ChangeWatch::of(arbiter),
@@ -75,6 +86,7 @@ impl WaitingRehearsal {
             open,
             disk: None,
             reported: Vec::new(),
+            verdict: Takeover::Unknown,
         };
         let (_is_wanted, wanted) = channel();
         threads::spawn("rehearsal", move || worker.run(&wanted, report))?;
@@ -90,10 +102,11 @@ struct Worker {
     disk: Option<Disk>,
     /// The failures that have been reported, and have not ended.
     reported: Vec<Failure>,
+    verdict: Takeover,
 }
 
 impl Worker {
-    fn run(mut self, wanted: &Receiver<()>, report: impl Fn(Report)) {
+    fn run(mut self, wanted: &Receiver<()>, report: impl Fn(Update)) {
         let first_at = now() + FIRST_DELAY_MIN.max(self.times.challenge_wait * 2);
         while let Some(due_at) = self.rehearsal.due_at() {
             if wanted.recv_timeout(RETRY_INTERVAL) != Err(RecvTimeoutError::Timeout) {
@@ -116,7 +129,7 @@ impl Worker {
             transfer_bound: self.times.command_bound,
             bytes_max: TRANSFER_BYTES_MAX,
         };
-        // The arbiter itself reports a disk that cannot be reached.
+        // The arbiter's own commands show whether the disk can be reached.
         let Some(mut disk) = self.disk.take().or_else(|| self.open.as_mut()?()) else {
             return self.rehearsal.record(now(), Vec::new());
         };
@@ -127,19 +140,18 @@ impl Worker {
     }
 
     /// Returns what has changed since the last reports.
-    fn compare(&mut self) -> Vec<Report> {
-        let (at, step) = (now(), Step::Change);
+    fn compare(&mut self) -> Vec<Update> {
+        let (at, changes) = (now(), self.changes.evidence());
         let (mut failures, findings) = (self.rehearsal.failures(at), self.rehearsal.findings(at));
-        let change = self.changes.evidence().outcome(at);
-        let mut would_fail = self.rehearsal.obstacle(at).is_some();
-        if let Outcome::Failed(cause) = change.clone() {
-            let path = None;
-            failures.push(Failure { path, step, cause });
-            would_fail = true;
-        }
+        let own_failure = changes.failure(at);
+        failures.extend(own_failure.clone());
+        let transfers = self.open.as_ref().map(|_| &self.rehearsal);
+        let verdict = Takeover::from(Verdict::of(at, &changes, transfers));
+        let would_fail = matches!(verdict, Takeover::WouldFail { .. });
         let is_proven = |outcome: &Outcome| matches!(outcome, Outcome::Proven { .. });
         let has_ended = |old: &mut Failure| match &old.path {
-            None => is_proven(&change),
+            None if old.step == Step::Change => is_proven(&changes.outcome(at)),
+            None => own_failure.as_ref().is_none_or(|it| it.step != old.step),
             Some(path) => (findings.iter())
                 .any(|one| one.path == *path && one.step == old.step && is_proven(&one.outcome)),
         };
@@ -152,11 +164,15 @@ impl Worker {
                 changed.push((new, false));
             }
         }
-        let reports = changed.into_iter().map(|(failure, has_ended)| Report {
-            failure,
-            has_ended,
-            would_fail,
+        let steps = changed.into_iter().map(|(failure, has_ended)| {
+            Update::Step(Report {
+                failure,
+                has_ended,
+                would_fail,
+            })
         });
-        reports.collect()
+        let is_new = std::mem::replace(&mut self.verdict, verdict.clone()) != verdict;
+        let verdict = is_new.then_some(Update::Verdict(verdict));
+        verdict.into_iter().chain(steps).collect()
     }
 }

@@ -66,13 +66,13 @@ use quorum_arbiter::host::presence::{Presence, PresenceFile, Program};
 use quorum_arbiter::keeper::guard::Guard;
 use quorum_arbiter::keeper::{CommandUpdate, DEADLINE_EXPIRED_ERRNO, SupervisedCommand};
 use quorum_arbiter::log::{LogError, ParkError};
-use quorum_arbiter::rehearsal::Report;
+use quorum_arbiter::rehearsal::{Takeover, Update};
 use quorum_protocol::arbitration::{ClusterTag, Event, KeyParts, Mode, Refused, Stopped};
 use quorum_protocol::tenancy::{Input, LogPlace, Setup as TenancySetup, Tenancy};
 use quorum_protocol::times::Times;
 use quorum_protocol::{Instant, Machine as _};
 use scsi::reservation::Reservation;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -115,8 +115,8 @@ enum Message {
     Unguarded(String),
     /// A finding from reading the log back.
     LogFinding(Finding),
-    /// A step of the takeover would fail, or works again.
-    Rehearsal(Report),
+    /// A change in what the rehearsal knows.
+    Rehearsal(Update),
     /// Why this waiting node could not mount the file system, or `None` once it could.
     MountObstacle(Option<String>),
     /// A failure to turn multipath's queueing off or on.
@@ -190,8 +190,10 @@ struct History {
     holder: Option<Reservation>,
     /// The latest disk error since the disk's state was last read.
     last_error: Option<String>,
-    /// Why a takeover would fail, according to the rehearsal.
-    failed_rehearsal: Option<String>,
+    /// The rehearsal's verdict on the disk.
+    takeover: Takeover,
+    /// What else would make a takeover fail, by its cause.
+    obstacles: BTreeMap<&'static str, String>,
     watchdog: Option<String>,
     /// The log or file system failure, if any.
     failure: Option<Failure>,
@@ -301,7 +303,7 @@ pub(super) fn run(
         );
         session.print(What::Remark { text });
     }
-    session.manager.set_status("contending for the disk");
+    session.show_takeover();
     session.spawn_inbox_forwarders();
     session.restore_earlier_queueing();
     let mount_rehearsal = session.start_mount_rehearsal();
@@ -420,7 +422,7 @@ impl Session<'_> {
                 let error = sent.err().map(|error| error.to_string());
                 self.step(Input::Marked { error, arrived });
             }
-            Message::Rehearsal(report) => self.on_rehearsal_report(&report),
+            Message::Rehearsal(update) => self.on_rehearsal_update(update),
             Message::MountObstacle(obstacle) => self.on_mount_obstacle(obstacle),
             Message::Queueing(why) | Message::Unguarded(why) => self.print_remark(&why),
             Message::LogClosed => self.arbiter.release(),
@@ -494,7 +496,6 @@ impl Session<'_> {
                 let peers = keys.filter(|it| it.cluster == self.cluster && it.node.0 != self.node);
                 self.history.registered_peers = peers.map(|it| it.node.0).collect();
             }
-            Event::Lost { .. } => self.manager.set_status("another node holds the disk"),
             _ => {}
         }
     }
@@ -619,7 +620,9 @@ impl Session<'_> {
         let tenancy = self.tenancy.term_history().clone();
         let stopped = tenancy.stopped.as_ref().map(|why| self.as_requested(why));
         let last_error = self.history.last_error.as_deref();
-        let failed_rehearsal = self.history.failed_rehearsal.as_deref();
+        let takeover = &self.history.takeover;
+        let failed_rehearsal =
+            matches!(takeover, Takeover::WouldFail { .. }).then(|| takeover.to_string());
         let ending = FinalState {
             disk: &self.args.disk,
             stopped: stopped.as_ref(),
@@ -630,7 +633,7 @@ impl Session<'_> {
             wait_expired: tenancy.waited_out,
             holder: self.history.holder.as_ref(),
             registered_peers: &self.history.registered_peers,
-            last_error: last_error.map(|error| failed_rehearsal.unwrap_or(error)),
+            last_error: last_error.map(|error| failed_rehearsal.as_deref().unwrap_or(error)),
             thaw_obstacle: self.history.thaw_obstacle.take(),
             forced_exit: tenancy.left,
             watchdog: self.history.watchdog.as_deref(),

@@ -1,13 +1,15 @@
-//! Rehearses the takeover while this node waits, and prints what would fail.
+//! Rehearses the takeover while this node waits, prints what would fail, and shows the verdict.
 
 use super::{Message, Session};
 use crate::arbitrate::mount;
 use crate::arbitrate::record::What;
 use crate::common::Global;
 use crate::disk::opening::open_without_usages;
-use quorum_arbiter::rehearsal::{Report, WaitingRehearsal};
+use quorum_arbiter::host::presence::PresenceFile;
+use quorum_arbiter::rehearsal::{Report, Takeover, Update, WaitingRehearsal};
 use quorum_arbiter::setup::OPEN_TIMEOUT;
 use quorum_protocol::arbitration::Config;
+use quorum_protocol::tenancy::Phase;
 use scsi::disk::Options;
 
 impl Session<'_> {
@@ -49,6 +51,10 @@ impl Session<'_> {
 
     pub(super) fn on_mount_obstacle(&mut self, obstacle: Option<String>) {
         let (what, failed) = (self.describe_mount(), obstacle.is_some());
+        let words = obstacle
+            .as_ref()
+            .map(|why| format!("{what} cannot be mounted: {why}"));
+        self.set_obstacle("cannot-mount", words);
         self.print(What::Rehearsal {
             failed,
             would_fail: failed,
@@ -62,13 +68,45 @@ impl Session<'_> {
         });
     }
 
-    pub(super) fn on_rehearsal_report(&mut self, report: &Report) {
-        let (failure, words) = (&report.failure, report.to_string());
-        if !report.would_fail {
-            self.history.failed_rehearsal = None;
-        } else if !report.has_ended {
-            self.history.failed_rehearsal = Some(words.clone());
+    fn set_obstacle(&mut self, cause: &'static str, words: Option<String>) {
+        match words {
+            Some(words) => self.history.obstacles.insert(cause, words),
+            None => self.history.obstacles.remove(cause),
+        };
+        self.show_takeover();
+    }
+
+    pub(super) fn on_rehearsal_update(&mut self, update: Update) {
+        match update {
+            Update::Step(report) => self.print_step(&report),
+            Update::Verdict(takeover) => {
+                self.history.takeover = takeover;
+                self.show_takeover();
+            }
         }
+    }
+
+    /// Shows the verdict in the metrics, in the presence file and to the service manager.
+    pub(super) fn show_takeover(&self) {
+        if self.tenancy.phase() != Phase::Contending {
+            return;
+        }
+        let history = &self.history;
+        let takeover = match (&history.takeover, history.obstacles.first_key_value()) {
+            (Takeover::Unknown | Takeover::Ready, Some((cause, words))) => Takeover::WouldFail {
+                cause: (*cause).to_owned(),
+                words: words.clone(),
+            },
+            (of_disk, _) => of_disk.clone(),
+        };
+        self.manager
+            .set_status(&format!("contending for the disk; {takeover}"));
+        self.status.set_takeover(takeover);
+        self.presence_file.iter().for_each(PresenceFile::refresh);
+    }
+
+    fn print_step(&mut self, report: &Report) {
+        let (failure, words) = (&report.failure, report.to_string());
         self.print(What::Rehearsal {
             failed: !report.has_ended,
             would_fail: report.would_fail,

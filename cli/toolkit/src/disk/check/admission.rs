@@ -40,7 +40,7 @@ pub(super) fn log_point(session: &mut Session, rewritten: Option<u64>) -> Option
     Some(Point::new("holds-log", claim, answer).because(why.to_string()))
 }
 
-/// Sends a log's longest read, and its longest write with the flush.
+/// Reads as much as a log does at once, and sends its longest write with the flush.
 fn transfer_like_a_log(lun: &Lun, rewritten: Option<u64>) -> io::Result<()> {
     let reader = lun.reader();
     let size = reader.region_bytes();

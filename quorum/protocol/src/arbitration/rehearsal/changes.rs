@@ -8,7 +8,7 @@
 //! * Once a timed change has cost a round, none is timed until another change succeeds.
 
 use super::super::{CommandId, Event, PathId};
-use super::{Cause, FAILURES_TO_CONFIRM, INTERVAL, Outcome, Reason, Step};
+use super::{Cause, FAILURES_TO_CONFIRM, Failure, INTERVAL, Outcome, RETRY_INTERVAL, Reason, Step};
 use crate::Instant;
 use crate::ids::Mode;
 use scsi::reservation::{Answer, Refusal, Uncertainty, Verb};
@@ -51,6 +51,17 @@ pub struct ChangeEvidence {
     last_miss: Miss,
     /// Whether a timed change has made a round fail since.
     has_cost_round: bool,
+    outage: Option<Outage>,
+}
+
+/// The commands of any kind that have failed since the disk last executed one, on any path.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Outage {
+    since: Instant,
+    /// The number of those commands, up to [`FAILURES_TO_CONFIRM`].
+    failures: u32,
+    /// The disk's last refusal, or `None` if it has not responded.
+    sense: Option<Sense>,
 }
 
 impl ChangeEvidence {
@@ -74,6 +85,44 @@ impl ChangeEvidence {
             (None, Some(took)) => Outcome::Proven { took },
             (None, None) => Outcome::Unproven(Reason::NoEvidence),
         }
+    }
+
+    /// Returns which of the arbiter's own commands would make a takeover fail. An outage counts
+    /// once it has lasted as long as the passes that confirm any other failure.
+    #[must_use]
+    pub fn failure(&self, now: Instant) -> Option<Failure> {
+        let is_confirmed = |it: &Outage| {
+            it.failures == FAILURES_TO_CONFIRM
+                && now >= it.since + RETRY_INTERVAL * (FAILURES_TO_CONFIRM - 1)
+        };
+        let (step, cause) = match (self.outage.filter(is_confirmed), self.outcome(now)) {
+            (Some(outage), _) => (
+                Step::ReadState,
+                outage.sense.map_or_else(
+                    || Cause::Unreachable("on any path".to_owned()),
+                    |sense| Cause::Refused(sense.to_string()),
+                ),
+            ),
+            (None, Outcome::Failed(cause)) => (Step::Change, cause),
+            (None, Outcome::Proven { .. } | Outcome::Unproven(_)) => return None,
+        };
+        let path = None;
+        Some(Failure { path, step, cause })
+    }
+
+    fn record_reach(&mut self, now: Instant, answer: &Answer) {
+        let sense = match answer {
+            Answer::Done(_) | Answer::Conflict { .. } => return self.outage = None,
+            Answer::Attention(_) | Answer::Unsupported => return,
+            Answer::Refused(Refusal::Sense(sense)) => Some(*sense),
+            Answer::Refused(_) | Answer::OutcomeUnknown(_) | Answer::NotSent(_) => None,
+        };
+        let (since, before) = self.outage.map_or((now, 0), |it| (it.since, it.failures));
+        self.outage = Some(Outage {
+            since,
+            failures: (before + 1).min(FAILURES_TO_CONFIRM),
+            sense,
+        });
     }
 
     /// Returns when a change last succeeded or failed.
@@ -132,6 +181,7 @@ impl ChangeTimer {
                 misses: 0,
                 last_miss: Miss::TimedOut,
                 has_cost_round: false,
+                outage: None,
             },
             rehearses,
             paths: BTreeMap::new(),
@@ -194,6 +244,7 @@ impl ChangeTimer {
         sent_at: Instant,
         answer: &Answer,
     ) {
+        self.evidence.record_reach(now, answer);
         let is_its = |path: &PathActivity| path.outstanding.is_some_and(|(it, _)| it == id);
         let Some((&path_id, path)) = self.paths.iter_mut().find(|(_, path)| is_its(path)) else {
             return;

@@ -21,11 +21,13 @@ mod outcome;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod verdict;
 
 pub use changes::{CHANGE_GAP, CHANGE_INTERVAL, ChangeEvidence};
 pub(super) use changes::{ChangeTimer, Hindrance};
 pub use outcome::{Cause, Failure, Finding, Outcome, Reason};
 pub use steps::Step;
+pub use verdict::Verdict;
 
 use crate::Instant;
 use crate::ids::Mode;

@@ -3,7 +3,7 @@
 use super::super::{CommandId, Event, PathId};
 use super::{
     CHANGE_GAP, CHANGE_INTERVAL, Cause, ChangeTimer, EVIDENCE_LIFETIME, FAILURES_TO_CONFIRM,
-    Finding, INTERVAL, Instant, Mode, Outcome, RETRY_INTERVAL, Reason, Rehearsal, Step,
+    Finding, INTERVAL, Instant, Mode, Outcome, RETRY_INTERVAL, Reason, Rehearsal, Step, Verdict,
 };
 use crate::times::Profile;
 use scsi::reservation::{Answer, Refusal, RegisterOptions, Reply, Uncertainty, Unsent, Verb};
@@ -196,4 +196,39 @@ fn timed_change_that_costs_a_round_fails_at_once_and_is_the_last() {
     }
     change(&mut timer, later, false, &DONE);
     assert_eq!(timer.evidence().outcome(later), GOOD);
+}
+
+#[test]
+fn verdict_is_unknown_until_each_step_is_rehearsed_and_after_its_evidence_expires() {
+    let mut timer = ChangeTimer::new(Mode::Persistent, BOUND, false);
+    let (rehearsed, now) = confirmed(&[(Step::Read, GOOD), (Step::Read, Outcome::Failed(LOST))]);
+    assert_eq!(Verdict::of(now, &timer.evidence(), None), Verdict::Unknown);
+    change(&mut timer, now, false, &DONE);
+    let verdict = |now, transfers| Verdict::of(now, &timer.evidence(), transfers);
+    assert_eq!(verdict(now, None), Verdict::Ready);
+    let untried = Rehearsal::new(Mode::Persistent);
+    assert_eq!(verdict(now, Some(&untried)), Verdict::Unknown);
+    assert_eq!(verdict(now, Some(&rehearsed)), Verdict::Ready);
+    let later = now + EVIDENCE_LIFETIME;
+    assert_eq!(verdict(later, Some(&rehearsed)), Verdict::Unknown);
+    let (lost, now) = confirmed(&[(Step::Read, Outcome::Failed(LOST))]);
+    assert!(matches!(verdict(now, Some(&lost)), Verdict::WouldFail(it) if it.cause == LOST));
+}
+
+#[test]
+fn verdict_fails_while_no_path_responds_but_not_in_a_short_pause() {
+    let mut timer = ChangeTimer::new(Mode::Persistent, BOUND, false);
+    change(&mut timer, Instant::ZERO, false, &DONE);
+    for _ in 0..FAILURES_TO_CONFIRM {
+        read(&mut timer, Instant::ZERO, 0, &TIMED_OUT);
+    }
+    let verdict = |timer: &ChangeTimer, now| Verdict::of(now, &timer.evidence(), None);
+    assert_eq!(
+        verdict(&timer, Instant::ZERO + RETRY_INTERVAL),
+        Verdict::Ready
+    );
+    let later = Instant::ZERO + RETRY_INTERVAL * 2;
+    assert!(matches!(verdict(&timer, later), Verdict::WouldFail(it) if it.step == Step::ReadState));
+    read(&mut timer, later, 1, &DONE);
+    assert_eq!(verdict(&timer, later), Verdict::Ready);
 }
