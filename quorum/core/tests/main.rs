@@ -4,6 +4,7 @@ mod alarms;
 mod completion;
 mod coordination;
 mod copy_contents;
+mod dependencies;
 mod evidence;
 mod history;
 mod limits;

@@ -10,6 +10,7 @@ use crate::database::{Database, Effect, Key, Value};
 use crate::views::{FieldWriter, form_of};
 use crate::wire;
 use minicbor::{Decode, Encode};
+use std::collections::BTreeSet;
 
 /// The changes to one object's configuration.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
@@ -48,6 +49,12 @@ impl Revision {
     fn removes_object(&self) -> bool {
         matches!(&self.changes[..], [(key, None)] if *key == self.object)
     }
+
+    /// Returns whether the revision reads and writes only its own object. Removing a group also
+    /// edits the lists of other groups, and application keys can be below each other.
+    fn is_self_contained(&self) -> bool {
+        !self.removes_object() && !Key::is_application_change(&self.object)
+    }
 }
 
 /// Returns whether the key is configuration, as opposed to state.
@@ -78,10 +85,21 @@ pub fn digest(database: &Database, object: &str) -> u32 {
 impl Validator<'_> {
     pub(super) fn configure(&self, revisions: &[Revision]) -> Validated {
         let mut effects = Vec::new();
-        // Validate each revision on top of the earlier revisions, because removing a group also
-        // edits the lists of other groups.
+        // Each revision must see the earlier ones. Every version of the views costs a copy of their
+        // indexes, so effects are applied only before a revision that they can affect.
         let mut database = self.database.reader_snapshot();
+        let (mut applied, mut unapplied_objects) = (0, BTreeSet::new());
+        let mut was_self_contained = true;
         for revision in revisions {
+            let is_self_contained = revision.is_self_contained();
+            let is_repeated = unapplied_objects.contains(&revision.object);
+            if is_repeated || !is_self_contained || !was_self_contained {
+                database.apply_effects(&effects[applied..]);
+                applied = effects.len();
+                unapplied_objects.clear();
+            }
+            unapplied_objects.insert(&revision.object);
+            was_self_contained = is_self_contained;
             let more = Validator::new(&database, self.seen, self.position).revise(revision)?;
             if more.is_empty() {
                 continue;
@@ -93,7 +111,6 @@ impl Validator<'_> {
                 );
                 return Err(refuse(code::REFUSED, text));
             }
-            database = database.with(&more);
             effects.extend(more);
         }
         Ok(effects)

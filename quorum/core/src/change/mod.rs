@@ -17,6 +17,7 @@ mod async_loss;
 mod config;
 mod configure;
 mod copies;
+mod cycles;
 mod data_disks;
 mod dependencies;
 mod disk;
@@ -164,11 +165,10 @@ impl Change {
         | Verb::AddResource { group, .. }
         | Verb::SetResource { group, .. } = &self.verb
         {
-            return needed_for(views, group);
+            return needed_for(views, [group.as_str()]);
         }
         if let Verb::Configure { revisions, .. } = &self.verb {
-            let groups = revisions.iter().filter_map(Revision::group);
-            return groups.flat_map(|group| needed_for(views, group)).collect();
+            return needed_for(views, revisions.iter().filter_map(Revision::group));
         }
         if let Verb::StartRoll { .. } | Verb::RetryRoll { .. } | Verb::PauseDisplacing { .. } =
             &self.verb
@@ -188,8 +188,7 @@ impl Change {
         };
         let groups = views.groups.values();
         let away = groups.filter(|group| group.was_moved_from(node));
-        away.flat_map(|group| needed_for(views, &group.name))
-            .collect()
+        needed_for(views, away.map(|group| group.name.as_str()))
     }
 
     /// Validates the change and returns its effects on the newest database. There are no effects if

@@ -5,6 +5,7 @@
 //! Only these are checked, regardless of the number of groups.
 
 use super::code;
+use super::cycles::find_cycle;
 use crate::database::Effect;
 use crate::health_check::Target;
 use crate::kinds::TypeFacts;
@@ -14,7 +15,7 @@ use crate::views::{
     AddressHolder, GROUPS_MAX, Group, NETWORKS_MAX, NODES_MAX, Object, ReferenceTarget, Resource,
     Views, configured_name, is_label,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 /// A consistency violation.
@@ -146,9 +147,12 @@ pub(super) fn find_problems(views: &Views, scope: &Scope) -> BTreeSet<Problem> {
             &kind.only,
         );
     }
-    let graph = dependency_graph(views, scope);
-    let graph = graph.iter().map(|(name, next)| (*name, next.as_slice()));
-    if let Some(cycle) = find_cycle(&graph.collect()) {
+    let changed = scope.groups.iter().map(|name| configured_name(name));
+    let predecessors = |name| {
+        let group = group_unless_deleting(views, name);
+        group.into_iter().flat_map(Group::predecessors)
+    };
+    if let Some(cycle) = find_cycle(changed, predecessors) {
         let text = format!("these groups would wait for each other: {cycle}");
         found.report(code::USAGE, text);
     }
@@ -160,25 +164,6 @@ fn group_unless_deleting<'a>(views: &'a Views, name: &str) -> Option<&'a Group> 
     views
         .configured_group(configured_name(name))
         .filter(|group| !group.deleting)
-}
-
-/// Returns the transitive predecessors of the groups in `scope`, as an adjacency map.
-fn dependency_graph<'a>(views: &'a Views, scope: &Scope) -> BTreeMap<&'a str, Vec<String>> {
-    let mut found = BTreeMap::new();
-    let groups = scope.groups.iter();
-    let mut open: Vec<&Group> = groups
-        .filter_map(|name| group_unless_deleting(views, name))
-        .collect();
-    while let Some(group) = open.pop() {
-        if found
-            .insert(group.name.as_str(), group.predecessors().cloned().collect())
-            .is_none()
-        {
-            let next = group.predecessors();
-            open.extend(next.filter_map(|name| group_unless_deleting(views, name)));
-        }
-    }
-    found
 }
 
 /// The problems found so far, and the nodes that have yet to join.
@@ -321,9 +306,11 @@ impl Findings<'_> {
             );
             self.report(code::REFUSED, text);
         }
-        let needs = group.resources.values();
-        let needs = needs.map(|resource| (resource.name.as_str(), resource.needs.as_slice()));
-        if let Some(cycle) = find_cycle(&needs.collect()) {
+        let needs = |name| {
+            let resource = group.resources.get(name);
+            resource.into_iter().flat_map(|resource| &resource.needs)
+        };
+        if let Some(cycle) = find_cycle(group.resources.keys().map(String::as_str), needs) {
             let text = format!("these resources of {name} would depend on each other: {cycle}");
             self.report(code::USAGE, text);
         }
@@ -390,35 +377,6 @@ impl Findings<'_> {
             }
             let text = format!("{whose} refers to unknown node {node} in \"{field}\"");
             self.report(code::NO_SUCH, text);
-        }
-    }
-}
-
-/// Finds a cycle and formats it as `a, b, a`.
-fn find_cycle(next: &BTreeMap<&str, &[String]>) -> Option<String> {
-    // Repeatedly remove the names without remaining successors. The rest are in a cycle or lead to
-    // one.
-    let mut left = next.clone();
-    loop {
-        let free = |names: &[String]| !names.iter().any(|name| left.contains_key(name.as_str()));
-        let free: BTreeSet<&str> = left
-            .iter()
-            .filter(|(_, names)| free(names))
-            .map(|(name, _)| *name)
-            .collect();
-        if free.is_empty() {
-            break;
-        }
-        left.retain(|name, _| !free.contains(name));
-    }
-    let mut path = vec![*left.keys().next()?];
-    loop {
-        let names = left.get(path.last()?)?;
-        let next = names.iter().find(|name| left.contains_key(name.as_str()))?;
-        let seen = path.iter().position(|name| name == next);
-        path.push(next);
-        if let Some(start) = seen {
-            return Some(path[start..].join(", "));
         }
     }
 }

@@ -50,7 +50,7 @@ impl Node {
     /// Returns whether a needed group is away or has just been, as it is when a roll moves it.
     fn lacks_requirement(&self, now: Now, group: &Group) -> bool {
         let views = self.views();
-        let seen = self.planner_input_for(now.at, Some(&needed_for(views, &group.name)));
+        let seen = self.planner_input_for(now.at, Some(&needed_for(views, [group.name.as_str()])));
         group.requirements().any(|name| {
             let mut members = views.members_of(name);
             !members.any(|one| !one.is_released() && is_stable(&seen, one, REQUIREMENT_GRACE))

@@ -74,6 +74,9 @@ impl Node {
         unstable.prune(&seen);
         self.unstable = unstable;
         self.planned_groups = examined;
+        if orders.len() >= placement::ORDERS_MAX {
+            self.plan_at = now.at;
+        }
         if let Some(end) = self.next_tolerance_end(now, &seen) {
             self.plan_at = self.plan_at.min(end);
         }
@@ -293,10 +296,8 @@ impl Node {
     pub fn first_to_leave(&self, now: Now, node: &str) -> Option<&str> {
         let database = self.replica().database();
         let mut assigned = database.views().groups_on(node);
-        let known = assigned
-            .clone()
-            .flat_map(|group| placement::needed_for(database.views(), group.configured_name()))
-            .collect();
+        let names = assigned.clone().map(Group::configured_name);
+        let known = placement::needed_for(database.views(), names);
         let seen = self.planner_input_for(now.at, Some(&known));
         let leaves = assigned.find(|group| seen.is_leaving_node(database, now.clock, group));
         leaves.map(|group| group.name.as_str())

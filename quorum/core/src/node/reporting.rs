@@ -78,7 +78,7 @@ impl Node {
     /// Like [`Self::facts`], but with only the reports that affect a group or its instances.
     #[must_use]
     pub fn group_facts(&self, now: Instant, group: &str) -> Facts {
-        let groups = needed_for(self.replica().database().views(), group);
+        let groups = needed_for(self.replica().database().views(), [group]);
         self.planner_input_for(now, Some(&groups))
     }
 

@@ -48,10 +48,8 @@ impl Node {
         };
         let (mut waiting, groups): (BTreeSet<String>, BTreeSet<String>) =
             groups.into_iter().partition(is_arriving);
-        let needed = groups
-            .iter()
-            .flat_map(|group| placement::needed_for(views, group));
-        let seen = self.planner_input_for(now.at, Some(&needed.collect()));
+        let needed = placement::needed_for(views, groups.iter().map(String::as_str));
+        let seen = self.planner_input_for(now.at, Some(&needed));
         let database = self.replica().database();
         let blocked = placement::blocked_by_start_order(database, &seen, now.clock, groups);
         waiting.extend(blocked);

@@ -100,11 +100,7 @@ pub(crate) fn is_stable(seen: &Facts, group: &Group, period: Duration) -> bool {
 
 /// Returns the names of the reports that the planner reads to decide about `groups`.
 pub(crate) fn reports_needed(views: &Views, groups: &[&Group]) -> BTreeSet<String> {
-    let configured = BTreeSet::from_iter(groups.iter().map(|group| group.configured_name()));
-    let mut names: BTreeSet<String> = configured
-        .into_iter()
-        .flat_map(|name| needed_for(views, name))
-        .collect();
+    let mut names = needed_for(views, groups.iter().map(|group| group.configured_name()));
     for group in groups {
         names.insert(group.name.clone());
         names.extend(group.with.first().cloned());

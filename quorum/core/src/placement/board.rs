@@ -77,8 +77,9 @@ impl<'a> Board<'a> {
         self.scope.groups(self.views)
     }
 
-    /// Runs one planning round and returns its decisions.
-    pub(super) fn run_round(mut self) -> Vec<Order> {
+    /// Runs one planning round and returns its decisions. Once it has made `orders_max`, the
+    /// remaining groups are left to the next round.
+    pub(super) fn run_round(mut self, orders_max: usize) -> Vec<Order> {
         let views = self.views;
         let mut orders = Vec::new();
         for node in views.nodes.values() {
@@ -89,6 +90,9 @@ impl<'a> Board<'a> {
             self.push_order(&mut orders, order);
         }
         for group in views.priorities.sorted(self.groups()) {
+            if orders.len() >= orders_max {
+                return orders;
+            }
             let order = self
                 .plan_displacement(group)
                 .or_else(|| self.order_for(group))

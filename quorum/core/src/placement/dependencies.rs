@@ -36,6 +36,11 @@ impl<'a> Board<'a> {
             .or_else(|| self.waits_for_local_instance(group))
     }
 
+    /// Returns whether a group that this one needs is not serving.
+    pub(super) fn lacks_requirement(&self, group: &Group) -> bool {
+        group.requirements().any(|name| !self.is_available(name))
+    }
+
     /// Returns the instance that must come online on the node where the group is meant to start.
     fn waits_for_local_instance(&self, group: &Group) -> Option<Wait> {
         if let Some(node) = self.active_node(group) {
@@ -237,7 +242,7 @@ impl<'a> Board<'a> {
             .requirements()
             .filter_map(|name| self.views.groups.get(name));
         let is_early = required.any(|one| !one.held && self.views.restart_cause(one).is_some());
-        if is_early || group.migration.is_some() || self.start_blocker(group).is_some() {
+        if is_early || group.migration.is_some() || self.must_wait(group) {
             return None;
         }
         let node = present.node.as_str();

@@ -101,7 +101,7 @@ impl<'a> Board<'a> {
                 .values()
                 .any(|node| self.is_fate_unknown(node))
             && group.assignment.as_ref().is_none_or(can_leave)
-            && self.start_blocker(group).is_none()
+            && !self.must_wait(group)
     }
 
     /// Chooses and returns the victims of the group's reservation. They have a lower priority, so

@@ -111,7 +111,7 @@ impl Board<'_> {
         self.should_run(group)
             && !group.held
             && (is_released || !self.is_bound_to_lost_node(group))
-            && self.start_blocker(group).is_none()
+            && !self.must_wait(group)
             && has_target
     }
 

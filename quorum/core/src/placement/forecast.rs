@@ -2,6 +2,7 @@
 
 use super::agenda::Scope;
 use super::board::Board;
+use super::frontier::Frontier;
 use super::what_if::{
     groups_stopped_by_disk_loss, simulate_network_failure, simulate_node_failure,
 };
@@ -127,12 +128,11 @@ pub(super) fn outcome(
     }
     let mut orders = Vec::new();
     let extra: usize = scope.groups(database.views()).map(extra_rounds).sum();
+    let mut frontier = Frontier::new(scope, database.views());
     for _ in 0..ROUNDS_MAX + extra {
         next.place += 1;
         // A roll stays at its present stages, because its later moves are no effect of the event.
-        let round = Board::new(&database, &seen, next, clock, Guards::ALL_ON)
-            .with_scope(scope)
-            .run_round();
+        let round = frontier.run_round(&database, &seen, next, clock);
         if round.is_empty() {
             let is_change = matches!(what, WhatIf::Change(_));
             let successor =
@@ -150,8 +150,13 @@ pub(super) fn outcome(
             .collect();
         next.place += round.len() as u64;
         database = database.with(&effects);
+        frontier.wake_after(&round, database.views());
+        simulate_members(frontier.groups(database.views()), &mut seen);
+        frontier.drop_idle(
+            &round,
+            &Board::new(&database, &seen, next, clock, Guards::ALL_ON),
+        );
         orders.extend(round);
-        simulate_members(scope.groups(database.views()), &mut seen);
     }
     let after = running_groups(&database, &seen, scope);
     let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();

@@ -97,7 +97,7 @@ impl<'a> Board<'a> {
             && group.instances.is_none()
             && self.may_fail_over(group)
             && self.should_run(group)
-            && self.start_blocker(group).is_none()
+            && !self.must_wait(group)
             && !self.is_bound_to_lost_node(group);
         is_plain.then(|| self.best_candidate(group))?
     }
@@ -115,10 +115,7 @@ impl<'a> Board<'a> {
             draft.clear_history(group);
             return draft.build_order(format!("{} has stopped and was deleted", group.name));
         }
-        if !self.should_run(group)
-            || self.views.stays_failed(group)
-            || self.start_blocker(group).is_some()
-        {
+        if !self.should_run(group) || self.views.stays_failed(group) || self.must_wait(group) {
             return None;
         }
         let to = self.best_candidate(group)?.name.clone();
@@ -139,7 +136,7 @@ impl<'a> Board<'a> {
         {
             return self.unassign(group, present);
         }
-        if self.start_blocker(group).is_some() {
+        if self.must_wait(group) {
             return None;
         }
         let mut draft = OrderBuilder::for_group(self, group, "failover");
@@ -267,7 +264,7 @@ impl<'a> Board<'a> {
         // A node starts nothing under an assignment from before a recovery, and reports a stop.
         if Some(present.at) <= self.views.cluster.recovered_from
             && seen.is_some_and(|seen| seen.stopped == Some(present.at))
-            && self.start_blocker(group).is_none()
+            && !self.must_wait(group)
         {
             let draft = OrderBuilder::for_group(self, group, "placement");
             let reason = format!("{name} starts again on {from} after a recovery");

@@ -34,6 +34,7 @@ mod failures;
 mod fencing;
 mod followed;
 mod forecast;
+mod frontier;
 pub(crate) mod gaps;
 mod group;
 mod guards;
@@ -87,6 +88,10 @@ use crate::ids::Position;
 use agenda::Scope;
 use board::Board;
 
+/// Maximum number of orders for groups in one round of an owner, whose thread also renews the
+/// leases. The groups with the highest priority come first.
+pub const ORDERS_MAX: usize = 512;
+
 /// A change that the cluster makes automatically, written as one log entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Order {
@@ -131,7 +136,7 @@ fn plan_on(board: Board<'_>) -> Vec<Order> {
         ..
     } = board;
     let Some(first) = board.order_for_roll() else {
-        return board.run_round();
+        return board.run_round(ORDERS_MAX);
     };
     // The round must see the roll's entry, or it could give a group to a node that is to reboot.
     let database = database.with(&first.effects);
@@ -143,7 +148,7 @@ fn plan_on(board: Board<'_>) -> Vec<Order> {
     orders.extend(
         Board::new(&database, seen, next, clock, guards)
             .with_scope(scope)
-            .run_round(),
+            .run_round(ORDERS_MAX),
     );
     orders
 }

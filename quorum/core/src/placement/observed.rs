@@ -63,17 +63,20 @@ impl Clock {
     }
 }
 
-/// Returns the groups whose reports are needed to determine the state of `group`: the group itself
-/// and those that it waits for.
+/// Returns the groups whose reports are needed to determine the state of `groups`: these themselves
+/// and those that they wait for.
 #[must_use]
-pub fn needed_for(views: &Views, group: &str) -> BTreeSet<String> {
-    let mut needed = BTreeSet::from([group.to_owned()]);
-    let mut visited = BTreeSet::new();
-    let after = views
-        .configured_group(group)
-        .into_iter()
-        .flat_map(|one| &one.after);
-    let mut open: Vec<&str> = after.map(String::as_str).chain([group]).collect();
+pub fn needed_for<'a>(
+    views: &'a Views,
+    groups: impl IntoIterator<Item = &'a str>,
+) -> BTreeSet<String> {
+    let (mut needed, mut visited, mut open) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    for name in groups {
+        needed.insert(name.to_owned());
+        let group = views.configured_group(name).into_iter();
+        open.extend(group.flat_map(|one| &one.after).map(String::as_str));
+        open.push(name);
+    }
     while let Some(name) = open.pop() {
         if let Some(one) = views
             .configured_group(name)

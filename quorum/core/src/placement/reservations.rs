@@ -166,7 +166,7 @@ impl<'a> Board<'a> {
                 && self.should_run(one)
                 && !one.held
                 && one.failed.is_none()
-                && one.requirements().all(|name| self.is_available(name));
+                && !self.lacks_requirement(one);
             is_starting
                 || self.is_serving(one)
                 || self.is_assigned_in_round(one)

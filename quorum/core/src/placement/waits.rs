@@ -24,6 +24,12 @@ pub(crate) fn blocked_by_start_order(
 }
 
 impl Board<'_> {
+    /// Returns whether the group must wait before it starts. Unlike [`Self::start_blocker`], this
+    /// need not predict whether a requirement will come online.
+    pub(super) fn must_wait(&self, group: &Group) -> bool {
+        self.lacks_requirement(group) || self.start_blocker(group).is_some()
+    }
+
     /// Returns what the group must wait for before it starts.
     pub(super) fn start_blocker(&self, group: &Group) -> Option<Wait> {
         if let Some(wait) = self.waits_for_foreign_guest(group) {

@@ -82,7 +82,7 @@ pub use labels::is_label;
 pub use network::{Network, Prefix, Purpose};
 pub use node::Node;
 pub(crate) use objects::Object;
-pub(crate) use priorities::{Occupancy, Priorities, Totals};
+pub(crate) use priorities::{Occupancy, Totals};
 pub(crate) use profile_change::ProfileChange;
 pub use read::Broken;
 pub use read::objects_read;
@@ -134,7 +134,7 @@ pub struct Views {
     /// The reverse index of references between objects.
     pub(crate) index: Index,
     /// The effective priorities of the groups.
-    pub(crate) priorities: Priorities,
+    pub(crate) priorities: priorities::LazyPriorities,
     /// The records of the data disks.
     pub(crate) data_disks: data_disks::Records,
 }
@@ -189,7 +189,7 @@ impl Views {
                 views.reload_object(&Object::Group(group.clone()), database);
             }
         }
-        views.priorities = Priorities::updated(self, &views);
+        views.priorities = self.priorities.for_groups(&views.groups);
         let kinds = ["cluster", "nodes", "groups", "networks", "types"];
         let kind = |broken: &Broken| kinds.iter().position(|kind| broken.key.starts_with(kind));
         let place = |broken: &Broken| (kind(broken), broken.key.clone());

@@ -4,10 +4,14 @@
 //! displace its own database.
 
 use super::index::insert_or_remove;
-use super::{Group, Size, Subset, Views};
+use super::{Group, Size, Views};
 use crate::SharedMap;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
+use std::sync::OnceLock;
+
+type Groups = SharedMap<String, Group>;
 
 /// A group's place in a planning round. The greatest goes first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -15,6 +19,47 @@ struct Precedence {
     priority: i16,
     /// The length of the longest chain of groups that need this one.
     depth: usize,
+}
+
+impl Precedence {
+    fn of(group: &Group, inherited: Option<&Self>) -> Self {
+        Self {
+            priority: inherited.map_or(group.priority, |one| one.priority.max(group.priority)),
+            depth: inherited.map_or(0, |one| one.depth),
+        }
+    }
+}
+
+/// Returns what each needed group inherits.
+fn inherited_in(groups: &Groups) -> SharedMap<String, Precedence> {
+    let configured: BTreeMap<&str, &Group> = groups
+        .values()
+        .filter(|group| group.requirements().next().is_some())
+        .map(|group| (group.configured_name(), group))
+        .collect();
+    let mut unvisited_dependents: BTreeMap<&str, usize> = BTreeMap::new();
+    for name in configured.values().flat_map(|group| group.requirements()) {
+        *unvisited_dependents.entry(name).or_default() += 1;
+    }
+    let mut ready: Vec<&Group> = configured.values().copied().collect();
+    ready.retain(|group| !unvisited_dependents.contains_key(group.configured_name()));
+
+    // Visit each group after all that need it. The groups of a cycle are never visited.
+    let mut inherited: BTreeMap<String, Precedence> = BTreeMap::new();
+    while let Some(group) = ready.pop() {
+        let own = Precedence::of(group, inherited.get(group.configured_name()));
+        for name in group.requirements() {
+            let known = inherited.entry(name.clone()).or_insert(own);
+            known.priority = known.priority.max(own.priority);
+            known.depth = known.depth.max(own.depth + 1);
+            let left = unvisited_dependents.entry(name).or_default();
+            *left -= 1;
+            if *left == 0 {
+                ready.extend(configured.get(name.as_str()));
+            }
+        }
+    }
+    inherited.into()
 }
 
 /// Total sizes, by node and priority.
@@ -78,6 +123,52 @@ impl Occupancy {
     }
 }
 
+/// The [`Priorities`] of one version of the groups, computed when they are first read.
+///
+/// One new requirement can change what every group inherits. Only planning reads the result, so the
+/// many versions that a validation passes through never pay for it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LazyPriorities {
+    groups: Groups,
+    current: OnceLock<Priorities>,
+    /// The latest earlier version of the groups whose priorities were read, with those.
+    known: (Groups, Priorities),
+}
+
+impl LazyPriorities {
+    /// Returns the priorities of a later version of the groups.
+    pub(super) fn for_groups(&self, groups: &Groups) -> Self {
+        let current = self.current.get();
+        let current = current.map(|current| (self.groups.clone(), current.clone()));
+        Self {
+            groups: groups.clone(),
+            current: OnceLock::new(),
+            known: current.unwrap_or_else(|| self.known.clone()),
+        }
+    }
+}
+
+impl Deref for LazyPriorities {
+    type Target = Priorities;
+
+    fn deref(&self) -> &Priorities {
+        self.current.get().unwrap_or_else(|| {
+            // Computing outside the lock keeps the node's thread from waiting for a reader's.
+            let (before, known) = &self.known;
+            let current = known.updated(before, &self.groups);
+            self.current.get_or_init(|| current)
+        })
+    }
+}
+
+impl PartialEq for LazyPriorities {
+    fn eq(&self, other: &Self) -> bool {
+        **self == **other
+    }
+}
+
+impl Eq for LazyPriorities {}
+
 /// Priorities and their index. The contents depend only on the current groups.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Priorities {
@@ -94,75 +185,37 @@ pub(crate) struct Priorities {
 }
 
 impl Priorities {
-    /// Returns the index for `after`. Updates only the groups that have changed, or that inherit
-    /// another priority.
-    pub(super) fn updated(before: &Views, after: &Views) -> Self {
+    /// Turns the index of `before` into that of `after`. Updates only the groups that have changed,
+    /// or that inherit another priority.
+    fn updated(&self, before: &Groups, after: &Groups) -> Self {
         fn inheritance(group: Option<&Group>) -> Vec<(&String, i16)> {
             group
                 .into_iter()
                 .flat_map(|group| group.requirements().map(|name| (name, group.priority)))
                 .collect()
         }
-        let mut changed = BTreeSet::from_iter(after.groups.changed_since(&before.groups));
-        let known = &before.priorities.inherited;
-        let mut inherited = known.clone();
-        if changed.iter().any(|name| {
-            inheritance(before.groups.get(*name)) != inheritance(after.groups.get(*name))
-        }) {
-            inherited = Self::inherited_in(after);
-            let heirs = known.keys().chain(inherited.keys());
-            for name in heirs.filter(|name| known.get(*name) != inherited.get(*name)) {
-                let members = after
-                    .groups
-                    .get(name)
-                    .into_iter()
-                    .chain(after.instances_of(name));
-                changed.extend(members.map(|group| &group.name));
-            }
+        let mut changed = BTreeSet::from_iter(after.changed_since(before));
+        let mut inherited = self.inherited.clone();
+        let inherits_otherwise =
+            |name: &&String| inheritance(before.get(*name)) != inheritance(after.get(*name));
+        if changed.iter().any(inherits_otherwise) {
+            inherited = inherited_in(after);
+            let sized = after.values().filter(|group| group.size != Size::default());
+            let heirs = sized.filter(|group| {
+                Precedence::of(group, inherited.get(group.configured_name())).priority
+                    != self.of(group)
+            });
+            changed.extend(heirs.map(|group| &group.name));
         }
-        let mut index = before.priorities.clone();
-        for old in changed.iter().filter_map(|name| before.groups.get(*name)) {
+        let mut index = self.clone();
+        for old in changed.iter().filter_map(|name| before.get(*name)) {
             index.update(old, false);
         }
         index.inherited = inherited;
-        for new in changed.iter().filter_map(|name| after.groups.get(*name)) {
+        for new in changed.iter().filter_map(|name| after.get(*name)) {
             index.update(new, true);
         }
         index
-    }
-
-    /// Returns what each needed group inherits.
-    fn inherited_in(views: &Views) -> SharedMap<String, Precedence> {
-        let groups = views.groups_in(Subset::Dependent);
-        let configured: BTreeMap<&str, &Group> = groups
-            .map(|group| (group.configured_name(), group))
-            .collect();
-        let mut unvisited_dependents: BTreeMap<&str, usize> = BTreeMap::new();
-        for name in configured.values().flat_map(|group| group.requirements()) {
-            *unvisited_dependents.entry(name).or_default() += 1;
-        }
-        let mut ready: Vec<&Group> = configured.values().copied().collect();
-        ready.retain(|group| !unvisited_dependents.contains_key(group.configured_name()));
-
-        // Visit each group after all that need it. The groups of a cycle are never visited.
-        let mut index = Self::default();
-        while let Some(group) = ready.pop() {
-            let own = index.precedence(group);
-            for name in group.requirements() {
-                let known = index.inherited.get(name).copied().unwrap_or(own);
-                let inherited = Precedence {
-                    priority: known.priority.max(own.priority),
-                    depth: known.depth.max(own.depth + 1),
-                };
-                index.inherited.insert(name.clone(), inherited);
-                let left = unvisited_dependents.entry(name).or_default();
-                *left -= 1;
-                if *left == 0 {
-                    ready.extend(configured.get(name.as_str()));
-                }
-            }
-        }
-        index.inherited
     }
 
     /// Adds a group to the index, or removes it.
@@ -186,11 +239,7 @@ impl Priorities {
     }
 
     fn precedence(&self, group: &Group) -> Precedence {
-        let inherited = self.inherited.get(group.configured_name());
-        Precedence {
-            priority: inherited.map_or(group.priority, |one| one.priority.max(group.priority)),
-            depth: inherited.map_or(0, |one| one.depth),
-        }
+        Precedence::of(group, self.inherited.get(group.configured_name()))
     }
 
     /// Returns the group's effective priority.

@@ -29,8 +29,6 @@ pub enum Subset {
     Fenced(FencingMethod),
     /// The groups that should run, and are not bound to a node.
     Movable,
-    /// The groups that need other groups.
-    Dependent,
     /// The groups that have recorded failures.
     WithFailures,
     /// The groups that have left their node for the turn of a roll that began with this entry.
@@ -83,7 +81,6 @@ impl Subset {
             (!group.declared_storage.is_empty()).then_some(Self::WithDeclaredStorage),
             group.fencing_method.map(Self::Fenced),
             (group.wanted && group.bound_node().is_none()).then_some(Self::Movable),
-            group.requirements().next().map(|_| Self::Dependent),
             (!group.failures.is_empty()).then_some(Self::WithFailures),
             group.left_for.map(Self::LeftFor),
         ];

@@ -2,7 +2,8 @@
 
 use super::form_of;
 use crate::database::{Database, Effect, Key, Value};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 /// The effects of one change.
 pub(crate) struct Edit<'a> {
@@ -10,7 +11,7 @@ pub(crate) struct Edit<'a> {
     effects: Vec<Effect>,
     /// The values set so far, excluding those that were deleted afterwards.
     set: BTreeMap<Key, Value>,
-    deleted: Vec<Key>,
+    deleted: BTreeSet<Key>,
 }
 
 impl<'a> Edit<'a> {
@@ -19,7 +20,7 @@ impl<'a> Edit<'a> {
             database,
             effects: Vec::new(),
             set: BTreeMap::new(),
-            deleted: Vec::new(),
+            deleted: BTreeSet::new(),
         }
     }
 
@@ -39,31 +40,36 @@ impl<'a> Edit<'a> {
 
     /// Deletes `key` and all keys below it.
     pub(crate) fn delete(&mut self, key: Key) {
-        let covers = |other: &Key| *other == key || other.below(key.as_str()).is_some();
         let in_database = self.database.get(key.as_str()).is_some()
             || self.database.below(key.as_str()).next().is_some();
-        let gone = self
-            .deleted
-            .iter()
-            .any(|d| *d == key || key.below(d.as_str()).is_some());
-        let set = self.set.keys().any(covers);
-        if set || (in_database && !gone) {
-            self.set.retain(|other, _| !covers(other));
-            self.deleted.push(key.clone());
+        let following = (Bound::Included(key.as_str()), Bound::Unbounded);
+        let covered: Vec<Key> = (self.set.range::<str, _>(following))
+            .map(|(other, _)| other)
+            .take_while(|other| other.as_str().starts_with(key.as_str()))
+            .filter(|other| other.is_at_or_below(key.as_str()))
+            .cloned()
+            .collect();
+        if !covered.is_empty() || (in_database && !self.is_deleted(&key)) {
+            for other in covered {
+                self.set.remove(&other);
+            }
+            self.deleted.insert(key.clone());
             self.effects.push(Effect::Delete(key));
         }
     }
 
+    /// Returns whether `key`, or a key above it, has been deleted.
+    fn is_deleted(&self, key: &Key) -> bool {
+        let key = key.as_str();
+        let above = key.match_indices('/').map(|(end, _)| &key[..end]);
+        !self.deleted.is_empty() && above.chain([key]).any(|one| self.deleted.contains(one))
+    }
+
     /// Returns the value of `key` after the effects collected so far.
     fn current_value(&self, key: &Key) -> Option<&Value> {
-        let gone = || {
-            self.deleted
-                .iter()
-                .any(|d| d == key || key.below(d.as_str()).is_some())
-        };
         match self.set.get(key) {
             Some(value) => Some(value),
-            None if gone() => None,
+            None if self.is_deleted(key) => None,
             None => self.database.get(key.as_str()),
         }
     }

@@ -24,6 +24,10 @@ const STEP_BYTES_MAX: usize = 96 * 1024;
 /// leases.
 const STEP_KEYS_MAX: usize = 1024;
 
+/// The number of keys for which the removal of a group counts, because the owner updates its views
+/// after each.
+const REMOVAL_KEYS: usize = 8;
+
 /// Maximum number of resources per step that need a preflight check on the nodes.
 const STEP_PREFLIGHTS_MAX: usize = 64;
 
@@ -44,19 +48,24 @@ pub(super) fn split_into_steps(
         steps: Vec::new(),
         effects: Vec::new(),
     };
-    let runs = |key: &&String| {
+    let is_group = |key: &&str| key.starts_with("groups/");
+    let runs = |key: &&str| {
         let group = key.strip_prefix("groups/");
         group.is_some_and(|name| outlook.database.views().is_assigned(name))
     };
-    let (running, others): (Vec<&String>, Vec<&String>) = desired.removed.iter().partition(runs);
+    let removed = desired.removed.iter().map(String::as_str);
+    let changed = desired.changed.keys().map(String::as_str);
+    // A group goes after those that wait for it, so that its removal need not edit their lists.
+    let removed_groups = groups_in_order(removed.clone(), desired, outlook.database);
+    let (running, stopped): (Vec<&str>, Vec<&str>) =
+        removed_groups.into_iter().rev().partition(runs);
     for object in running {
         splitter.add(object)?;
     }
     splitter.end_step()?;
-    let changed = desired.changed.keys();
-    let settings = changed.filter(|key| !key.starts_with("groups/"));
-    let others = others.into_iter().chain(settings).map(String::as_str);
-    for object in others.chain(groups_in_order(desired, outlook.database)) {
+    let others = removed.chain(changed.clone()).filter(|key| !is_group(key));
+    let changed_groups = groups_in_order(changed, desired, outlook.database);
+    for object in stopped.into_iter().chain(others).chain(changed_groups) {
         splitter.add(object)?;
     }
     splitter.end_step()?;
@@ -129,7 +138,11 @@ impl<'a> Splitter<'a> {
             // The removal of a running group writes two keys.
             return StepSize {
                 bytes: 3 * object.len() + 48,
-                keys: 2,
+                keys: if object.starts_with("groups/") {
+                    REMOVAL_KEYS
+                } else {
+                    2
+                },
                 preflights: 0,
             };
         };
@@ -270,9 +283,13 @@ fn to_planned_value(value: &Value) -> PlannedValue {
     other.unwrap_or_else(|| PlannedValue::Text(value.to_string()))
 }
 
-/// Returns the keys of the changed groups in dependency order. The order does not matter for a
-/// dependency cycle, which the cluster's owner rejects anyway.
-fn groups_in_order<'a>(desired: &'a DesiredState, database: &Database) -> Vec<&'a str> {
+/// Returns the keys of the groups among `objects` in dependency order. The order does not matter for
+/// a dependency cycle, which the cluster's owner rejects anyway.
+fn groups_in_order<'a>(
+    objects: impl Iterator<Item = &'a str>,
+    desired: &DesiredState,
+    database: &Database,
+) -> Vec<&'a str> {
     let waits_for = |name: &str| match desired.changed.get(&format!("groups/{name}")) {
         Some(target) => Group::ORDER_SETTINGS
             .into_iter()
@@ -289,13 +306,14 @@ fn groups_in_order<'a>(desired: &'a DesiredState, database: &Database) -> Vec<&'
         }
     };
     let (mut ordered, mut visited) = (Vec::new(), BTreeSet::new());
-    let changed = desired.changed.keys().rev();
-    let changed = changed.filter_map(|key| key.strip_prefix("groups/"));
-    let mut open: Vec<(String, bool)> = changed.map(|name| (name.to_owned(), false)).collect();
+    let keys: BTreeMap<&str, &str> = objects
+        .filter_map(|key| Some((key.strip_prefix("groups/")?, key)))
+        .collect();
+    let names = keys.keys().rev();
+    let mut open: Vec<(String, bool)> = names.map(|name| ((*name).to_owned(), false)).collect();
     while let Some((name, is_due)) = open.pop() {
         if is_due {
-            let changed = desired.changed.get_key_value(&format!("groups/{name}"));
-            ordered.extend(changed.map(|(key, _)| key.as_str()));
+            ordered.extend(keys.get(name.as_str()).copied());
         } else if visited.insert(name.clone()) {
             let before = waits_for(&name);
             open.push((name, true));
