@@ -1,20 +1,24 @@
 //! Copies the intact part of a damaged log into a new log. The damaged log is never written.
+//!
+//! The source is read twice, so that memory holds a checkpoint and one object, but no records. The
+//! first pass finds out what is intact, before anything is written. The second copies that. A copy
+//! is closed only if both have read the same, and only a closed copy can be activated.
 
-use crate::buffer::Aligned;
 use crate::claim::{Claim, Fencing, Owner};
 use crate::error::{ClaimError, CreateError, OpenError, WriteError};
 use crate::frame;
 use crate::ids::{Epoch, Lsn};
 use crate::inspect::{self, LoadedCatalogue};
 use crate::layout::{Format, MAX_SEGMENTS};
-use crate::log::{Origin, create_from, segments_to_keep_free};
+use crate::log::{Log, Origin, Ticket, create_from, segments_to_keep_free};
 use crate::recover::{
     Entry, LogContext, Replay, heads, open_any, replay_from_any_checkpoint, roots, state,
 };
 use crate::storage::{CheckedReads, Storage};
-use crate::superblock::{Cluster, Inactive, Superblock};
+use crate::superblock::{Inactive, Superblock};
 use crate::terms::{self, Term};
 use crate::words::round_up;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The result of a salvage.
@@ -45,6 +49,10 @@ pub enum SalvageError {
     /// Nothing can be read from the source log.
     #[error(transparent)]
     Source(OpenError),
+    /// What was intact in the source log could not be read again, with this error or because an
+    /// owner has replaced it. The new log is incomplete.
+    #[error("the old log has changed or become unreadable while it was copied")]
+    Reread(#[source] Option<OpenError>),
     /// The new log cannot be created.
     #[error("the new log: {0}")]
     Create(#[from] CreateError),
@@ -59,42 +67,105 @@ pub enum SalvageError {
     Write(#[from] WriteError),
 }
 
-/// The data read from the source log.
+/// What the first pass has found in the source log.
 struct Source {
-    cluster: Cluster,
+    superblock: Superblock,
     prefix: IntactPrefix,
     damage: Option<OpenError>,
     last_epoch: Epoch,
     terms: Vec<Term>,
-    /// Each object's name and contents, or `None` for damaged contents.
-    objects: Vec<(String, Option<Aligned>)>,
-    older_objects: bool,
+    catalogue: Option<LoadedCatalogue>,
+    lost_objects: BTreeSet<String>,
 }
 
 impl Source {
-    fn read_intact_prefix(from: &CheckedReads<'_>) -> Result<Self, OpenError> {
+    fn survey(from: &CheckedReads<'_>) -> Result<Self, OpenError> {
         let guards = crate::Guards::ALL_ON;
         let superblock = roots::read_superblock_to_follow(from, guards, &mut Vec::new())?;
         let (prefix, damage) = read_intact_prefix(from, &superblock)?;
         let shared = LogContext::of(&superblock, guards);
-        let stored = inspect::load_newest_catalogue(from).ok();
-        let objects = stored
-            .iter()
+        let catalogue = inspect::load_newest_catalogue(from).ok();
+        let lost_objects = (catalogue.iter())
             .flat_map(LoadedCatalogue::objects)
-            .map(|(name, object)| {
-                let bytes = state::read_object(from, &shared, object, "an object");
-                (name.clone(), bytes.ok())
-            });
+            .filter(|(_, object)| state::read_object(from, &shared, object, "an object").is_err())
+            .map(|(name, _)| name.clone())
+            .collect();
         let last_epoch = last_epoch(from, &superblock);
         Ok(Self {
             prefix,
             damage,
             last_epoch,
             terms: terms::salvage_terms(from, &superblock, last_epoch),
-            objects: objects.collect(),
-            older_objects: stored.is_some_and(|stored| stored.objects_may_be_stale()),
-            cluster: superblock.cluster,
+            catalogue,
+            lost_objects,
+            superblock,
         })
+    }
+
+    /// Copies the intact objects, and returns their names.
+    fn copy_objects<T: Storage>(
+        &self,
+        from: &dyn Storage,
+        log: &Log<T>,
+    ) -> Result<Vec<String>, SalvageError> {
+        let shared = LogContext::of(&self.superblock, crate::Guards::ALL_ON);
+        let objects = self.catalogue.iter().flat_map(LoadedCatalogue::objects);
+        let mut copied = Vec::new();
+        for (name, object) in objects.filter(|(name, _)| !self.lost_objects.contains(*name)) {
+            let bytes = CheckedReads::run_checked_pass(from, |from| {
+                state::read_object(from, &shared, object, "an object")
+            });
+            log.put_object(name, &bytes.map_err(|why| SalvageError::Reread(Some(why)))?)?;
+            copied.push(name.clone());
+        }
+        Ok(copied)
+    }
+
+    /// Copies the intact records, and commits them.
+    fn copy_records<T: Storage>(
+        &self,
+        from: &dyn Storage,
+        log: &Log<T>,
+    ) -> Result<(), SalvageError> {
+        let mut copier = RecordCopier {
+            log,
+            expected: &self.prefix.records,
+            copied: Records::default(),
+            last: Ok(None),
+        };
+        let read = CheckedReads::run_checked_pass(from, |from| {
+            if self.prefix.is_after_any_checkpoint {
+                replay_from_any_checkpoint(from, &self.superblock, &mut copier).map(drop)
+            } else {
+                open_any(ReadOnlyStorage(from), &mut copier).map(drop)
+            }
+        });
+        let last = copier.last?;
+        // An error behind the last intact record is the known damage, or does not matter.
+        if copier.copied != self.prefix.records {
+            return Err(SalvageError::Reread(read.err()));
+        }
+        let committed = last.map_or(Ok(()), |last| log.commit(last));
+        Ok(committed.map_err(WriteError::Poisoned)?)
+    }
+}
+
+/// A summary of consecutive records.
+#[derive(Default, PartialEq, Eq)]
+struct Records {
+    first: Option<Lsn>,
+    count: u64,
+    /// The space that they take in frames.
+    bytes: u64,
+    checksum: u32,
+}
+
+impl Records {
+    fn add(&mut self, entry: Entry<'_>) {
+        self.first.get_or_insert(entry.lsn);
+        self.count += 1;
+        self.bytes += frame::record_bytes(entry.bytes.len()) as u64;
+        self.checksum = crc32c::crc32c_append(self.checksum, entry.bytes);
     }
 }
 
@@ -102,8 +173,9 @@ impl Source {
 #[derive(Default)]
 struct IntactPrefix {
     checkpoint: Option<(Lsn, Vec<u8>)>,
-    records: Vec<Vec<u8>>,
-    first: Option<Lsn>,
+    records: Records,
+    /// Whether opening the log yields nothing, so that any intact checkpoint was taken.
+    is_after_any_checkpoint: bool,
 }
 
 impl Replay for IntactPrefix {
@@ -112,12 +184,31 @@ impl Replay for IntactPrefix {
     }
 
     fn record(&mut self, entry: Entry<'_>) {
-        self.first.get_or_insert(entry.lsn);
-        self.records.push(entry.bytes.to_vec());
+        self.records.add(entry);
     }
 }
 
-/// Reads the log up to the first damage. Returns the intact data and the error that describes the
+/// Appends as many records to the new log as the first pass has found. An owner may have added more.
+struct RecordCopier<'a, T: Storage> {
+    log: &'a Log<T>,
+    expected: &'a Records,
+    copied: Records,
+    /// The result of the last append.
+    last: Result<Option<Ticket>, WriteError>,
+}
+
+impl<T: Storage> Replay for RecordCopier<'_, T> {
+    fn checkpoint(&mut self, _upto: Lsn, _state: &[u8]) {}
+
+    fn record(&mut self, entry: Entry<'_>) {
+        if self.last.is_ok() && self.copied.count < self.expected.count {
+            self.copied.add(entry);
+            self.last = self.log.append(entry.bytes).map(Some);
+        }
+    }
+}
+
+/// Reads the log up to the first damage. Returns what is intact and the error that describes the
 /// damage.
 ///
 /// Opening may fail because both checkpoints are damaged, or because the older catalogue has an
@@ -133,9 +224,10 @@ fn read_intact_prefix<S: Storage>(
         Err(damage @ OpenError::Corrupt(_)) => damage,
         Err(error) => return Err(error),
     };
-    if prefix.checkpoint.is_some() || prefix.first.is_some() {
+    if prefix.checkpoint.is_some() || prefix.records.first.is_some() {
         return Ok((prefix, Some(damage)));
     }
+    prefix.is_after_any_checkpoint = true;
     match replay_from_any_checkpoint(from, superblock, &mut prefix) {
         Ok(true) => Ok((prefix, Some(damage))),
         // All records are lost, but the objects may have survived.
@@ -194,20 +286,17 @@ pub(crate) fn salvage_as<S: Storage, T: Storage>(
     copier: Owner,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Salvaged, SalvageError> {
-    // Read everything before writing anything, so that a failed read cannot produce a truncated
-    // log.
-    let source = CheckedReads::run_checked_pass(from, Source::read_intact_prefix)
-        .map_err(SalvageError::Source)?;
+    let source =
+        CheckedReads::run_checked_pass(from, Source::survey).map_err(SalvageError::Source)?;
     let to = Arc::new(to);
     let mut full = None;
-    let sizes = source.prefix.records.iter().map(Vec::len);
-    let bytes = sizes.map(frame::record_bytes).sum::<usize>() as u64;
+    let bytes = source.prefix.records.bytes;
     for format in std::iter::successors(Some(format), larger_ring) {
         let for_records = u64::from(format.segments - segments_to_keep_free(format.segments));
         if full.is_some() && for_records * format.segment_bytes < bytes {
             continue;
         }
-        match write_new_log(&source, &to, format, copier, progress) {
+        match write_new_log(from, &source, &to, format, copier, progress) {
             Ok(written) => {
                 let damage = source.damage;
                 return Ok(Salvaged { damage, ..written });
@@ -215,6 +304,7 @@ pub(crate) fn salvage_as<S: Storage, T: Storage>(
             Err(error @ SalvageError::Write(WriteError::Full { .. })) => {
                 full.get_or_insert(error);
             }
+            Err(error @ SalvageError::Reread(_)) => return Err(error),
             Err(error) => return Err(full.unwrap_or(error)),
         }
     }
@@ -237,6 +327,7 @@ fn larger_ring(format: &Format) -> Option<Format> {
 
 /// Writes a new log.
 fn write_new_log<T: Storage>(
+    from: &dyn Storage,
     source: &Source,
     to: &Arc<T>,
     format: Format,
@@ -245,14 +336,24 @@ fn write_new_log<T: Storage>(
 ) -> Result<Salvaged, SalvageError> {
     let prefix = &source.prefix;
     let checkpoint = prefix.checkpoint.as_ref().map(|(upto, _)| *upto);
-    let first = prefix.first.unwrap_or(checkpoint.map_or(Lsn(1), Lsn::next));
+    let first = prefix
+        .records
+        .first
+        .unwrap_or(checkpoint.map_or(Lsn(1), Lsn::next));
     let guards = crate::Guards::ALL_ON;
     let origin = Origin {
         first,
         inactive: Some(Inactive::Copy),
         ..Origin::NEW
     };
-    create_from(to, format, source.cluster.clone(), origin, guards, progress)?;
+    create_from(
+        to,
+        format,
+        source.superblock.cluster.clone(),
+        origin,
+        guards,
+        progress,
+    )?;
     let mut new = open_any(Arc::clone(to), &mut ()).map_err(SalvageError::Open)?;
     terms::inherit(&mut new, source.terms.clone());
     let claim = Claim::new(copier, Fencing::Unfenced);
@@ -260,33 +361,19 @@ fn write_new_log<T: Storage>(
     if let Some((_, state)) = &prefix.checkpoint {
         log.checkpoint_large(Lsn(first.0 - 1), state)?;
     }
-    let (mut objects, mut lost_objects) = (Vec::new(), Vec::new());
-    for (name, bytes) in &source.objects {
-        match bytes {
-            Some(bytes) => {
-                log.put_object(name, bytes)?;
-                objects.push(name.clone());
-            }
-            None => lost_objects.push(name.clone()),
-        }
-    }
-    let mut last = None;
-    for record in &prefix.records {
-        last = Some(log.append(record)?);
-    }
-    if let Some(last) = last {
-        log.commit(last).map_err(WriteError::Poisoned)?;
-    }
+    let objects = source.copy_objects(from, &log)?;
+    source.copy_records(from, &log)?;
     log.close()?;
-    let records = prefix.records.len() as u64;
+    let records = prefix.records.count;
     Ok(Salvaged {
         format,
         checkpoint,
         records,
         last: Lsn(first.0 - 1 + records),
         objects,
-        lost_objects,
-        older_objects: source.older_objects,
+        lost_objects: source.lost_objects.iter().cloned().collect(),
+        older_objects: (source.catalogue.as_ref())
+            .is_some_and(LoadedCatalogue::objects_may_be_stale),
         damage: None,
     })
 }

@@ -331,3 +331,38 @@ fn too_small_destination_is_reported_as_full() {
         "{error}"
     );
 }
+
+/// Salvages a log whose owner calls `meanwhile` between the two passes.
+fn salvage_beside_owner(
+    meanwhile: impl Fn(&Log<Arc<MemoryStorage>>),
+) -> (Result<Salvaged, SalvageError>, Arc<MemoryStorage>) {
+    let new = Arc::new(MemoryStorage::new(REGION_BYTES, 4096));
+    let old = build_used_region(|_| {});
+    let mut owner = Some(claim(&old));
+    let mut on_formatting = |_| owner.take().iter().for_each(&meanwhile);
+    let salvaged = salvage(&old, Arc::clone(&new), format(), &mut on_formatting);
+    assert!(owner.is_none());
+    (salvaged, new)
+}
+
+#[test]
+fn records_that_arrive_during_a_salvage_are_left_out() {
+    let (salvaged, new) = salvage_beside_owner(|log| {
+        log.append_durable(b"late").unwrap();
+    });
+    assert_eq!(salvaged.unwrap().last, Lsn(30));
+    activate(&new).unwrap();
+    assert_eq!(open(new, &mut ()).unwrap().next_lsn(), Lsn(31));
+}
+
+#[test]
+fn a_copy_whose_source_loses_records_meanwhile_cannot_be_activated() {
+    let (salvaged, new) = salvage_beside_owner(|log| {
+        log.checkpoint(Lsn(25), b"newer").unwrap();
+    });
+    assert!(matches!(salvaged, Err(SalvageError::Reread(None))));
+    assert!(matches!(
+        activate(&new),
+        Err(qlog::ActivateError::Incomplete)
+    ));
+}

@@ -143,6 +143,19 @@ pub(super) fn from_salvage(from: &Path, to: &Path, error: &SalvageError) -> Fail
     match error {
         SalvageError::Source(error) => from_open(from, error),
         SalvageError::Create(error) => from_create(to, error),
+        SalvageError::Reread(cause) => {
+            let cause = cause.as_ref().map(|cause| format!(": {cause}"));
+            Failure::new(
+                Exit::CannotOpen,
+                format!("{}: {error}{}", from.display(), cause.unwrap_or_default()),
+                format!(
+                    "{} is incomplete and cannot be activated; stop the old log's owner, if it has \
+                     one, and copy it again",
+                    to.display()
+                ),
+            )
+            .outcome(Outcome::Done)
+        }
         SalvageError::Open(_) | SalvageError::Claim(_) | SalvageError::Write(_) => Failure::new(
             Exit::CannotOpen,
             format!("{}: {error}", to.display()),
