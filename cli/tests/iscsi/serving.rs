@@ -171,6 +171,10 @@ fn chap_requires_the_correct_secret() {
         "initiator me my-long-secret\ntarget disk no-such-secret\n",
         0o600,
     );
+    let fifo = secrets("fifo", "", 0o600);
+    let path = fifo.trim_start_matches("--chap-file=");
+    std::fs::remove_file(path).unwrap();
+    nix::unistd::mkfifo(path, nix::sys::stat::Mode::S_IRWXU).unwrap();
     let disk = Disk::serve_with_qctl(&[&right]);
     for (file, code, word) in [
         (Some(&right), 0, ""),
@@ -178,6 +182,7 @@ fn chap_requires_the_correct_secret() {
         (Some(&wrong), 15, "wrong CHAP name or secret"),
         (Some(&liar), 15, "may be an impostor"),
         (Some(&open), 15, "chmod 600"),
+        (Some(&fifo), 15, "is not a regular file"),
     ] {
         let extra: Vec<&str> = file.map(String::as_str).into_iter().collect();
         let (actual_code, printed) = show(&disk, &disk.url, &extra);

@@ -59,6 +59,14 @@ fn file_without_a_log_is_reported() {
 }
 
 #[test]
+fn a_fifo_is_refused_without_waiting_for_its_other_end() {
+    let world = World::new();
+    nix::unistd::mkfifo(&world.path("q"), nix::sys::stat::Mode::S_IRWXU).unwrap();
+    let error = qlog::storage::FileStorage::open(&world.path("q")).unwrap_err();
+    assert_eq!(error.to_string(), "neither a file nor a block device");
+}
+
+#[test]
 fn truncated_log_is_reported() {
     let world = World::with_used_log();
     let bytes = std::fs::read(world.path("q")).unwrap();

@@ -9,10 +9,9 @@
 
 use super::Storage;
 use nix::fcntl::{Flock, FlockArg, OFlag, PosixFadviseAdvice, posix_fadvise};
-use nix::sys::stat::SFlag;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Seek, SeekFrom};
-use std::os::unix::fs::{FileExt, FileTypeExt as _, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, FileTypeExt as _, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -119,6 +118,8 @@ impl FileStorage {
     }
 
     fn open_as(path: &Path, write: bool) -> io::Result<Self> {
+        // Opening a FIFO would wait for its other end.
+        check_kind(&path.metadata()?)?;
         let open = |flags: OFlag| {
             let flags = flags | OFlag::O_CLOEXEC;
             OpenOptions::new()
@@ -210,19 +211,22 @@ fn reject_short_write(written: usize, bytes: &[u8]) -> io::Result<()> {
 /// virtual machine or a SAN may report 512 and still tear 4096 bytes.
 fn length_and_block_size(mut file: &File) -> io::Result<(u64, u32)> {
     let metadata = file.metadata()?;
-    let kind = SFlag::from_bits_truncate(metadata.mode() & SFlag::S_IFMT.bits());
-    if kind == SFlag::S_IFBLK {
+    check_kind(&metadata)?;
+    if metadata.file_type().is_block_device() {
         let len = file.seek(SeekFrom::End(0))?;
         let block = block_device::block_bytes(file)?;
         return Ok((len, block.max(4096)));
     }
-    if kind != SFlag::S_IFREG {
-        return Err(io::Error::new(
-            io::ErrorKind::InvalidInput,
-            "neither a file nor a block device",
-        ));
-    }
     Ok((metadata.len(), 4096))
+}
+
+/// Refuses anything that cannot hold a log.
+fn check_kind(metadata: &std::fs::Metadata) -> io::Result<()> {
+    if metadata.is_file() || metadata.file_type().is_block_device() {
+        return Ok(());
+    }
+    let why = "neither a file nor a block device";
+    Err(io::Error::new(io::ErrorKind::InvalidInput, why))
 }
 
 mod block_device {

@@ -24,6 +24,10 @@ pub(super) fn random<const N: usize>() -> io::Result<[u8; N]> {
 /// Returns a description of the problem, which never includes a secret.
 pub fn read_keyring(path: &Path) -> Result<Keyring, String> {
     let name = path.display();
+    // Opening a FIFO would wait for its other end.
+    if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
+        return Err(format!("{name} is not a regular file"));
+    }
     let file = File::open(path).map_err(|error| format!("{name}: {error}"))?;
     let metadata = file
         .metadata()
