@@ -322,6 +322,25 @@ fn dependents_of_a_stopped_resource_stay_stopped() {
 }
 
 #[test]
+fn one_refused_link_among_many_is_the_only_loss() {
+    let ids = Vec::from_iter((0..40).map(|number| format!("u{number}")));
+    let orders = ids.array_windows().map(|[first, then]| {
+        format!(r#"<rsc_order id="o-{then}" first="{first}" then="{then}" kind="Optional"/>"#)
+    });
+    // Groups that stay together must all follow the same group.
+    let with = |one: &str, other: &str| {
+        format!(r#"<rsc_colocation id="c-{one}" rsc="{one}" with-rsc="{other}" score="10"/>"#)
+    };
+    let constraints: String = orders
+        .chain([with("u11", "u10"), with("u31", "u11")])
+        .collect();
+    let (document, file) = import(&units_xml(&ids.join(" ")), &constraints, "");
+    assert_listed(&document, "u31", "`with` is left out");
+    assert_eq!(file.matches("\nafter = ").count(), 39);
+    assert_eq!(file.matches("\nwith = ").count(), 1);
+}
+
+#[test]
 fn leader_that_loses_a_node_is_named_with_its_dependents() {
     let constraints = r#"<rsc_colocation id="c" rsc="tool" with-rsc="db" score="INFINITY"/>
         <rsc_location id="l" rsc="tool" node="b" score="-INFINITY"/>

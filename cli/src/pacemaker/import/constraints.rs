@@ -409,11 +409,13 @@ fn add_wait(draft: &mut Draft, group: usize, link: Link, before: usize) -> Resul
         let waits = links.filter(|(link, _)| link.is_mandatory() || *link == Link::After);
         waits.map(|(_, other)| *other)
     };
-    if reachable([before], awaited).contains(&group) {
+    let may_close_cycle = group == before || draft.groups[group].is_awaited;
+    if may_close_cycle && reachable([before], awaited).contains(&group) {
         let [one, other] = [group, before].map(|at| &draft.groups[at].name);
         return Err(format!("{one} and {other} would wait for each other"));
     }
     draft.groups[group].links.insert((link, before));
+    draft.groups[before].is_awaited = true;
     Ok(())
 }
 

@@ -159,6 +159,8 @@ pub(super) struct Group {
     /// Whether the group's dependents need more than one of its instances.
     pub(super) has_minimum: bool,
     pub(super) links: BTreeSet<(Link, usize)>,
+    /// Whether another group waits for this one, so that a link of its own can close a cycle.
+    pub(super) is_awaited: bool,
     /// The nodes that may run the group.
     pub(super) allowed: Indexes,
     /// The group's other settings.

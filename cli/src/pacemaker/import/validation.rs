@@ -9,6 +9,9 @@ use quorum_resources::kinds::vm;
 use quorum_service::requests::configuration::OfflineCluster;
 use std::collections::BTreeMap;
 
+/// Maximum number of offers in one change.
+const OFFERS_MAX: usize = 512;
+
 /// Values by their key below an object.
 type Values = Vec<(String, Value)>;
 
@@ -38,30 +41,82 @@ pub(super) fn add_power_methods(draft: &mut Draft, cluster: &mut OfflineCluster)
     }
 }
 
-/// Adds the groups to the file, and then the links between them.
-pub(super) fn add_groups(draft: &mut Draft, cluster: &mut OfflineCluster) {
-    for at in draft.groups_in_file() {
-        let (name, values) = (draft.groups[at].name.clone(), group_values(draft, at));
-        let added = check_guests(draft, at).and_then(|()| add_to_group(draft, cluster, at, values));
-        if let Err(reason) = added {
-            draft.omit(
-                &name,
-                format!("the cluster would refuse this group: {reason}"),
-            );
-            draft.groups[at].is_refused = true;
-            draft.groups[at].start = Start::AfterReview;
+/// Values that the cluster accepts or refuses together: a group, or one of its links.
+struct Offer {
+    group: usize,
+    link: Option<Link>,
+    object: String,
+    values: Values,
+}
+
+impl Offer {
+    fn new(draft: &Draft, group: usize, link: Option<Link>, values: Values) -> Self {
+        Self {
+            group,
+            link,
+            object: format!("groups/{}", draft.groups[group].name),
+            values,
         }
     }
+
+    fn leave_out(&self, draft: &mut Draft, reason: &str) {
+        let group = &mut draft.groups[self.group];
+        group.is_refused |= self.link.is_none();
+        if self.link.is_none_or(Link::is_mandatory) {
+            group.start = Start::AfterReview;
+        }
+        let text = match self.link {
+            Some(link) => format!("`{}` is left out: {reason}", link.setting()),
+            None => format!("the cluster would refuse this group: {reason}"),
+        };
+        let name = group.name.clone();
+        draft.omit(&name, text);
+    }
+}
+
+/// Adds the groups to the file, and then the links between them.
+pub(super) fn add_groups(draft: &mut Draft, cluster: &mut OfflineCluster) {
+    let mut groups = Vec::new();
     for at in draft.groups_in_file() {
-        let name = draft.groups[at].name.clone();
+        let offer = Offer::new(draft, at, None, group_values(draft, at));
+        match check_guests(draft, at) {
+            Ok(()) => groups.push(offer),
+            Err(reason) => offer.leave_out(draft, &reason),
+        }
+    }
+    for offers in groups.chunks(OFFERS_MAX) {
+        add_offers(draft, cluster, offers);
+    }
+    let mut links = Vec::new();
+    for at in draft.groups_in_file() {
         for (link, others) in linked_groups(draft, at) {
             let values = vec![(link.setting().to_owned(), others.into())];
-            if let Err(reason) = add_to_group(draft, cluster, at, values) {
-                draft.omit(&name, format!("`{}` is left out: {reason}", link.setting()));
-                if link.is_mandatory() {
-                    draft.groups[at].start = Start::AfterReview;
-                }
-            }
+            links.push(Offer::new(draft, at, Some(link), values));
+        }
+    }
+    for offers in links.chunks(OFFERS_MAX) {
+        add_offers(draft, cluster, offers);
+    }
+}
+
+/// Adds the offers in one change, because validating a link may visit all groups. If the cluster
+/// refuses that, halves them until the refused ones are found.
+fn add_offers(draft: &mut Draft, cluster: &mut OfflineCluster, offers: &[Offer]) {
+    if let [offer] = offers {
+        if let Err(reason) = add_to_group(draft, cluster, offer.group, offer.values.clone()) {
+            offer.leave_out(draft, &reason);
+        }
+        return;
+    }
+    let objects = offers.iter().map(|one| (&*one.object, &*one.values));
+    if cluster.configure(objects).is_err() {
+        let (first, second) = offers.split_at(offers.len() / 2);
+        add_offers(draft, cluster, first);
+        return add_offers(draft, cluster, second);
+    }
+    for offer in offers {
+        if let Err(reason) = write(draft, &offer.object, offer.values.clone()) {
+            offer.leave_out(draft, &reason);
         }
     }
 }
@@ -106,7 +161,12 @@ fn add(
     object: &str,
     values: Values,
 ) -> Result<(), String> {
-    cluster.configure(object, &values).map_err(|why| why.text)?;
+    let accepted = cluster.configure([(object, &*values)]);
+    accepted.map_err(|why| why.text)?;
+    write(draft, object, values)
+}
+
+fn write(draft: &mut Draft, object: &str, values: Values) -> Result<(), String> {
     let mut values = values.into_iter();
     values.try_for_each(|(key, value)| draft.file.set(&format!("{object}/{key}"), value))
 }

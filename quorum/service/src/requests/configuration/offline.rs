@@ -79,21 +79,30 @@ impl OfflineCluster {
         Ok(())
     }
 
-    /// Sets keys of one object, such as `groups/web`. The keys are relative to the object.
+    /// Sets keys of objects, such as `groups/web`, in one change. The keys are relative to their
+    /// object.
     ///
     /// # Errors
     /// Returns the refusal that a real cluster would give. Nothing has changed then.
-    pub fn configure(&mut self, object: &str, values: &[(String, Value)]) -> Result<(), Refusal> {
-        let changes = values.iter();
-        let changes = changes.map(|(key, value)| (format!("{object}/{key}"), Some(value.clone())));
-        self.change(Verb::Configure {
-            revisions: vec![Revision {
-                object: object.to_owned(),
-                seen: digest(&self.database, object),
-                changes: changes.collect(),
-            }],
-            awaited: Vec::new(),
-        })
+    pub fn configure<'a>(
+        &mut self,
+        objects: impl IntoIterator<Item = (&'a str, &'a [(String, Value)])>,
+    ) -> Result<(), Refusal> {
+        let mut revisions: Vec<Revision> = Vec::new();
+        for (object, values) in objects {
+            let changes = (values.iter())
+                .map(|(key, value)| (format!("{object}/{key}"), Some(value.clone())));
+            match revisions.last_mut() {
+                Some(last) if last.object == object => last.changes.extend(changes),
+                Some(_) | None => revisions.push(Revision {
+                    object: object.to_owned(),
+                    seen: digest(&self.database, object),
+                    changes: changes.collect(),
+                }),
+            }
+        }
+        let awaited = Vec::new();
+        self.change(Verb::Configure { revisions, awaited })
     }
 
     /// Returns the names of the nodes.
