@@ -1,7 +1,7 @@
 //! `qctl config export` and `qctl config apply`: the configuration as a file.
 //!
-//! The service parses the configuration file and computes the plan. This module sends the plan's
-//! steps and waits for the affected groups to start or stop.
+//! The service computes the plan. This module refuses a malformed file before the service sees it,
+//! sends the plan's steps, and waits for the affected groups to start or stop.
 
 use crate::client::change::Change;
 use crate::client::dry_run::{FileDetails, PlanReport, PlanState};
@@ -16,7 +16,7 @@ use quorum_api::requests::{
     Act, Action, ApplyStep, CheckStep, ConfigFile, ExportConfig, PlanConfig,
 };
 use quorum_core::views::configured_name;
-use quorum_service::requests::configuration::FILE_BYTES_MAX;
+use quorum_service::requests::configuration::{Configuration, FILE_BYTES_MAX};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -105,6 +105,10 @@ impl Args {
             let message = format!("{} is empty", request.name);
             let next = "check that the command that generated the file succeeded";
             return Err(Failure::usage(message, next));
+        }
+        if let Err(errors) = Configuration::read(&request.file) {
+            let problem = errors.problem(&request.name);
+            return Err(Failure::usage(problem.message, problem.next));
         }
         let made = host.ask(&request, within.max(QUERY_TIMEOUT))?;
         let mut plan = made.plan;

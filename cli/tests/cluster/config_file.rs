@@ -413,6 +413,56 @@ fn a_thousand_groups_are_applied_in_steps_that_are_each_valid() {
 }
 
 #[test]
+fn a_file_that_is_read_in_pieces_keeps_its_meaning_and_its_lines() {
+    // Each of these is larger than a piece.
+    let gap = "# a comment\n".repeat(40_000);
+    let spread = |text: &str| {
+        text.replace("\n\n", "\n")
+            .replace("\nkind", &format!("\n{gap}kind"))
+    };
+    let database = apply_config(&single_node_database(), &spread(SAMPLE_CONFIG));
+    assert_eq!(export(&database), SAMPLE_CONFIG);
+    for (before, after, expected) in [
+        ("[groups.a]", "colour = 1", "line 40002: unknown key"),
+        ("[groups.a]", "wanted = ", "line 40002: invalid TOML"),
+        ("[groups.a]\n[apps]", "[groups . 'a']", "is on line 1"),
+        ("[groups.a]\nwanted = true", "wanted = true", "is on line 2"),
+        ("prune = false", "prune = false", "is on line 1"),
+        ("prune = true", "[apps]", "line 1: `prune` requires"),
+        (
+            "[groups.a.resources.r]",
+            "stop_s = 1",
+            "line 1: [groups.a.r",
+        ),
+    ] {
+        let why = plan(&database, &format!("{before}\n{gap}{after}\n")).unwrap_err();
+        assert!(why.contains(expected), "{before} {after}: {why}");
+    }
+    let endless = format!("\nlist = [{}]", "1,".repeat(500_000));
+    let why = plan(&database, &endless).unwrap_err();
+    assert!(
+        why.starts_with("line 2:") && why.ends_with("too long"),
+        "{why}"
+    );
+}
+
+#[test]
+fn a_group_that_thousands_need_is_pruned_with_them() {
+    let hub = "the-group-that-all-others-need";
+    let mut text = format!("[groups.{hub}]\n");
+    for number in 0..4000 {
+        writeln!(
+            text,
+            "[groups.{number:060}]\nwanted = false\nneeds = ['{hub}']"
+        )
+        .unwrap();
+    }
+    let database = apply_config(&single_node_database(), &text);
+    let database = apply_config(&database, "cluster = 'alpha'\nprune = true");
+    assert!(database.views().groups.is_empty());
+}
+
+#[test]
 fn the_example_in_the_manual_applies() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/configuration.md");
     let page = std::fs::read_to_string(path).unwrap();

@@ -31,13 +31,14 @@ pub(crate) fn plan_config(cx: &Context, ask: Ask) {
     reply_from_thread(ask, move |ask| {
         let PlanConfig { file, name } = ask.read()?;
         let (outlook, stale) = planning_state(&node, now);
-        let plan = Configuration::read(&file).and_then(|mut file| {
-            let networks = addresses::prefixes(&networks::documents(&node, me));
-            let resolved = file.complete_addresses(node.replica().database(), networks)?;
-            let mut plan = outlook.plan_file(&file)?;
-            plan.plan.remarks.extend(resolved);
-            Ok(plan)
-        });
+        let plan =
+            Configuration::read_for(&file, node.replica().database()).and_then(|mut file| {
+                let networks = addresses::prefixes(&networks::documents(&node, me));
+                let resolved = file.complete_addresses(node.replica().database(), networks)?;
+                let mut plan = outlook.plan_file(&file)?;
+                plan.plan.remarks.extend(resolved);
+                Ok(plan)
+            });
         let mut plan = plan.map_err(|errors| errors.problem(&name))?;
         let missing = omissions::remarks(&file, node.replica().database());
         plan.plan.remarks.extend(missing);

@@ -20,6 +20,7 @@ mod differences;
 mod host_names;
 mod offline;
 pub(crate) mod omissions;
+mod pieces;
 mod plan;
 mod read;
 mod steps;

@@ -1,13 +1,15 @@
 //! Parses a configuration file. Each key is validated in isolation here; `checks` compares the keys
 //! with each other.
 
+use super::pieces::{Piece, Pieces, TooLong};
 use super::validation_errors::{ValidationErrors, nearest, suggestion};
 use super::values::SourceValue;
 use super::{CLUSTER, Configuration, FILE_BYTES_MAX, SECTIONS, keys_of};
 use crate::base::disclosure::HIDDEN;
 use quorum_api::units::{FAILBACK_DAYS, split_failback};
-use quorum_core::database::{Key, Value};
+use quorum_core::database::{Database, Key, Refusal, Value};
 use quorum_core::views::{Form, check_name, fields_of, form_of};
+use std::collections::BTreeMap;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -34,6 +36,25 @@ impl Configuration {
     /// # Errors
     /// Returns the validation errors, each with its line.
     pub fn read(text: &str) -> Result<Self, ValidationErrors> {
+        Self::read_within(text, |_| Ok(()))
+    }
+
+    /// Like [`Self::read`], but gives up as soon as `database` could not hold the file's contents.
+    pub(crate) fn read_for(text: &str, database: &Database) -> Result<Self, ValidationErrors> {
+        Self::read_within(text, |bytes| {
+            if bytes <= database.bytes() {
+                return Ok(());
+            }
+            database.check_room_for(bytes)
+        })
+    }
+
+    /// Reads up to the first piece that has errors. `check_room` gets a lower bound on the size of
+    /// the database.
+    fn read_within(
+        text: &str,
+        check_room: impl Fn(usize) -> Result<(), Refusal>,
+    ) -> Result<Self, ValidationErrors> {
         let mut errors = ValidationErrors::default();
         if text.len() > FILE_BYTES_MAX {
             errors.record_error(None, || {
@@ -43,32 +64,86 @@ impl Configuration {
         }
         let text = text.trim_start_matches('\u{feff}');
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
-        let mut reader = Reader {
-            text: &text,
-            line_ends: text.match_indices('\n').map(|(at, _)| at).collect(),
-            read: Self::default(),
-            errors,
-        };
         if let Some(at) = text.find(HIDDEN) {
             let why = "this export lacks values that only root sees; export again with sudo";
-            let line = reader.line(at);
-            reader.errors.record_error(Some(line), || why.to_owned());
-            return Err(reader.errors);
+            let line = text[..at].matches('\n').count() + 1;
+            errors.record_error(Some(line), || why.to_owned());
+            return Err(errors);
         }
-        let parsed = DeTable::parse(&text);
-        match &parsed {
-            Ok(table) => reader.parse_top_level(table.get_ref()),
-            Err(error) => reader.report_syntax_error(error),
+        let (mut read, mut tally) = (Self::default(), Tally::default());
+        for piece in Pieces::of(&text) {
+            if !errors.is_empty() {
+                return Err(errors);
+            }
+            let piece = match piece {
+                Ok(piece) => piece,
+                Err(TooLong(line)) => {
+                    let why = "invalid TOML: a bracket is not closed, or the value is too long";
+                    errors.record_error(Some(line), || why.to_owned());
+                    return Err(errors);
+                }
+            };
+            let parsed = DeTable::parse(&piece.text);
+            let mut reader = Reader {
+                text: &piece.text,
+                line_ends: piece.text.match_indices('\n').map(|(at, _)| at).collect(),
+                line_offset: piece.line_offset,
+                read: &mut read,
+                tally: &mut tally,
+                errors: &mut errors,
+            };
+            match &parsed {
+                Ok(table) => reader.parse_piece(&piece, table.get_ref()),
+                Err(error) => {
+                    reader.report_syntax_error(error);
+                    return Err(errors);
+                }
+            }
+            check_room(tally.value_bytes.max(tally.name_bytes))?;
         }
-        reader.errors.into_result(reader.read)
+        tally.report_missing_keys(&read, &mut errors);
+        errors.into_result(read)
     }
 }
 
+/// What the pieces so far mean for the rest of the file.
+#[derive(Default)]
+struct Tally {
+    /// The line of each table header, and of each top-level key that has no database key.
+    defined: BTreeMap<String, usize>,
+    /// The tables that lack a required key so far: their line, their database key and that key.
+    incomplete: Vec<(usize, String, &'static str)>,
+    /// The size of the values and their keys.
+    value_bytes: usize,
+    /// The size of the names of tables and secrets, each of which stands for a longer key.
+    name_bytes: usize,
+}
+
+impl Tally {
+    fn report_missing_keys(&self, read: &Configuration, errors: &mut ValidationErrors) {
+        for (line, above, needed) in &self.incomplete {
+            if !read.lines.contains_key(&format!("{above}/{needed}")) {
+                errors.record_error(Some(*line), || {
+                    format!("{} has no {needed}", to_dotted_key(above))
+                });
+            }
+        }
+        if read.prune && read.cluster.is_none() {
+            errors.record_error(self.defined.get("prune").copied(), || {
+                "`prune` requires the name of the cluster: add cluster = \"NAME\"".to_owned()
+            });
+        }
+    }
+}
+
+/// Reads one piece of a file.
 struct Reader<'a> {
     text: &'a str,
     line_ends: Vec<usize>,
-    read: Configuration,
-    errors: ValidationErrors,
+    line_offset: usize,
+    read: &'a mut Configuration,
+    tally: &'a mut Tally,
+    errors: &'a mut ValidationErrors,
 }
 
 /// The location of a table in the configuration.
@@ -85,12 +160,12 @@ struct TableLocation<'a> {
 
 impl<'a> Reader<'a> {
     fn line(&self, at: usize) -> usize {
-        self.line_ends.partition_point(|end| *end < at) + 1
+        self.line_ends.partition_point(|end| *end < at) + 1 + self.line_offset
     }
 
     fn report_syntax_error(&mut self, error: &toml::de::Error) {
         let line = error.span().map(|span| self.line(span.start));
-        let text = line.and_then(|line| self.text.lines().nth(line - 1));
+        let text = line.and_then(|line| self.text.lines().nth(line - 1 - self.line_offset));
         let text = text.unwrap_or_default();
         let hint = if text.contains(TYPOGRAPHIC_CHARS) {
             "; replace the typographic quotes, dashes or spaces on this line with plain ones"
@@ -152,6 +227,28 @@ impl<'a> Reader<'a> {
         value.map_err(note).ok()
     }
 
+    fn parse_piece(&mut self, piece: &Piece, table: &'a DeTable<'a>) {
+        self.parse_top_level(table);
+        // The header of an array of tables may be repeated, and has been reported as unexpected.
+        if self.errors.is_empty() {
+            for (line, name) in &piece.headers {
+                self.define(*line, name);
+            }
+        }
+    }
+
+    fn define(&mut self, line: usize, name: &str) {
+        if let Some(first) = self.tally.defined.insert(name.to_owned(), line) {
+            self.report_duplicate(line, first);
+        }
+    }
+
+    fn report_duplicate(&mut self, line: usize, first: usize) {
+        self.errors.record_error(Some(line), || {
+            format!("invalid TOML: duplicate key; the first is on line {first}")
+        });
+    }
+
     fn parse_top_level(&mut self, table: &'a DeTable<'a>) {
         for (line, name, item) in self.entries(table) {
             let written = SourceValue::new(self.text, item);
@@ -161,6 +258,9 @@ impl<'a> Reader<'a> {
                     self.set(line, CLUSTER, format!("{CLUSTER}/{name}"), value);
                 }
                 continue;
+            }
+            if ["cluster", "prune", "secrets"].contains(&name) {
+                self.define(line, name);
             }
             match name {
                 "cluster" => {
@@ -181,13 +281,6 @@ impl<'a> Reader<'a> {
                     format!("unknown key {name:?}; {hint}")
                 }),
             }
-        }
-        if self.read.prune && self.read.cluster.is_none() {
-            let line = table.iter().find(|(key, _)| key.get_ref() == "prune");
-            let line = line.map(|(key, _)| self.line(key.span().start));
-            self.errors.record_error(line, || {
-                "`prune` requires the name of the cluster: add cluster = \"NAME\"".to_owned()
-            });
         }
     }
 
@@ -219,7 +312,10 @@ impl<'a> Reader<'a> {
 
     fn parse_settings(&mut self, line: usize, place: TableLocation<'_>, item: Item<'a>) {
         let TableLocation { above, fields, .. } = place;
-        self.read.lines.insert(above.to_owned(), line);
+        if !self.read.lines.contains_key(above) {
+            self.read.lines.insert(above.to_owned(), line);
+            self.tally.name_bytes += above.len();
+        }
         let entries = self.table_entries(line, above, item);
         let needed = match fields {
             "resources" => Some("kind"),
@@ -230,9 +326,7 @@ impl<'a> Reader<'a> {
             && item.get_ref().is_table()
             && !entries.iter().any(|(_, name, _)| *name == needed)
         {
-            self.errors.record_error(Some(line), || {
-                format!("{} has no {needed}", to_dotted_key(above))
-            });
+            self.tally.incomplete.push((line, above.to_owned(), needed));
         }
         let has_days = entries.iter().any(|(_, name, _)| *name == FAILBACK_DAYS);
         for (line, name, item) in entries {
@@ -338,6 +432,7 @@ impl<'a> Reader<'a> {
         {
             if self.accept_name(line, &name, check_key_name(&name)) {
                 let key = format!("{}/parameters/{name}", place.above);
+                self.tally.name_bytes += key.len();
                 self.read.add(place.object).secrets.insert(key);
             }
         }
@@ -387,7 +482,10 @@ impl<'a> Reader<'a> {
     }
 
     fn set(&mut self, line: usize, object: &str, key: String, value: Value) {
-        self.read.lines.insert(key.clone(), line);
+        self.tally.value_bytes += key.len() + value.bytes();
+        if let Some(first) = self.read.lines.insert(key.clone(), line) {
+            self.report_duplicate(line, first);
+        }
         self.read.add(object).values.insert(key, value);
     }
 }

@@ -38,9 +38,13 @@ impl ValidationErrors {
         self.found.sort();
     }
 
+    pub(super) const fn is_empty(&self) -> bool {
+        self.found.is_empty()
+    }
+
     /// Returns `value`, or the errors if there are any.
     pub(super) fn into_result<T>(self, value: T) -> Result<T, Self> {
-        if self.found.is_empty() {
+        if self.is_empty() {
             Ok(value)
         } else {
             Err(self)
