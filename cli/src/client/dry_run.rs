@@ -34,7 +34,7 @@ pub(crate) fn request_plan<R: Request<Answer = Changed>>(
     };
     let host = &change.host;
     let plan = host.client().dry_run(request, &terms, change.timeout());
-    let plan = plan.map_err(|why| host.request_failure(why))?;
+    let plan = plan.map_err(|why| host.read_failure(why))?;
     Ok(PlanReport {
         plan,
         state: PlanState::DryRun,

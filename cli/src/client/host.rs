@@ -10,7 +10,7 @@ use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
 use quorum_api::admin;
 use quorum_api::admin::{AdminClient, AdminError};
 use quorum_api::documents::{Changed, Status};
-use quorum_api::requests::{GetConfig, GetStatus, Request, Terms};
+use quorum_api::requests::{GetConfig, GetStatus, Method, Request, Terms, is_read};
 use quorum_arbiter::host::node_files::Places;
 use quorum_net::seat::Seat;
 use quorum_service::membership::witness::WitnessSeat;
@@ -57,6 +57,9 @@ impl Host {
         timeout: Duration,
     ) -> Result<R::Answer, Failure> {
         let reply = self.client().ask(request, timeout);
+        if is_read(R::METHOD == Method::Post, R::PATH) {
+            return reply.map_err(|why| self.read_failure(why));
+        }
         reply.map_err(|why| self.request_failure(why))
     }
 
@@ -81,8 +84,8 @@ impl Host {
         request: &R,
     ) -> Result<impl Iterator<Item = Result<R::Answer, Failure>> + use<'_, R>, Failure> {
         let lines = self.client().follow(request);
-        let lines = lines.map_err(|why| self.request_failure(why))?;
-        Ok(lines.map(|line| line.map_err(|why| self.request_failure(why))))
+        let lines = lines.map_err(|why| self.read_failure(why))?;
+        Ok(lines.map(|line| line.map_err(|why| self.read_failure(why))))
     }
 
     /// Returns the database values for the given key and all keys under it.
@@ -103,6 +106,15 @@ impl Host {
         while self.status().is_ok_and(|status| status.is_behind()) && Instant::now() < until {
             std::thread::sleep(Duration::from_millis(10));
         }
+    }
+
+    /// Like [`Self::request_failure`], for a request that cannot have changed anything.
+    pub(crate) fn read_failure(&self, error: AdminError) -> Failure {
+        let mut failure = self.request_failure(error).outcome(Outcome::None);
+        if failure.exit == Exit::Unknown {
+            failure.exit = Exit::Transport;
+        }
+        failure
     }
 
     /// Converts a request error to a failure. A machine that belongs to no cluster has no running

@@ -29,7 +29,7 @@ impl Read {
         } else {
             client.read(request, QUERY_TIMEOUT)
         };
-        let reading = reading.map_err(|why| self.host.request_failure(why))?;
+        let reading = reading.map_err(|why| self.host.read_failure(why))?;
         warn_if_reading_stale(context, &reading);
         Ok(reading.value)
     }

@@ -88,7 +88,7 @@ impl Args {
         let plan = host
             .client()
             .dry_run(&request, &Terms::default(), QUERY_TIMEOUT);
-        plan.map_err(|why| host.request_failure(why))?;
+        plan.map_err(|why| host.read_failure(why))?;
         let names: Vec<&str> = request
             .disks
             .iter()

@@ -48,7 +48,7 @@ impl Args {
                 Err(AdminError::NotRunning(_) | AdminError::Broken(_)) if has_begun => {
                     context.output.progress("waiting for this node's service");
                 }
-                Err(why) => return Err(self.host.request_failure(why)),
+                Err(why) => return Err(self.host.read_failure(why)),
                 Ok(()) => {}
             }
             std::thread::sleep(RECONNECT_INTERVAL);

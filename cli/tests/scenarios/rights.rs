@@ -133,6 +133,29 @@ fn a_client_that_sends_all_of_an_oversized_body_gets_the_refusal() {
 }
 
 #[test]
+fn an_idle_connection_is_closed_but_a_quiet_watch_stays() {
+    let world = World::cluster(&["a"]);
+    let connect = || {
+        let socket = UnixStream::connect(world.file("a").join("run/qctl.sock")).unwrap();
+        socket
+            .set_read_timeout(Some(std::time::Duration::from_secs(120)))
+            .unwrap();
+        socket
+    };
+    let mut watch = connect();
+    write!(
+        watch,
+        "GET /v1/config/watch?below=apps HTTP/1.1\r\nHost: qctl\r\n\r\n"
+    )
+    .unwrap();
+    let mut lines = BufReader::new(watch).lines().map(Result::unwrap);
+    assert_eq!(lines.next().unwrap(), "HTTP/1.1 200 OK");
+    connect().read_to_end(&mut Vec::new()).unwrap();
+    world.run_line("a", "config set apps/late=yes").done();
+    assert!(lines.any(|line| line.contains("apps/late")));
+}
+
+#[test]
 fn metrics_need_a_token_and_stay_json_unless_prometheus_asks() {
     let world = World::cluster(&["a"]);
     world.create_workload("a", "web").done();

@@ -271,6 +271,43 @@ fn requests_of_other_programs_get_clear_refusals() {
     }
 }
 
+#[test]
+fn a_truncated_body_is_not_called_too_large() {
+    let service = Service::new(|_| panic!("the node must not see it"));
+    let mut stream = UnixStream::connect(&service.socket).unwrap();
+    let request = "POST /v1/config HTTP/1.1\r\nhost: q\r\ncontent-length: 60\r\n\r\n{\"entr";
+    stream.write_all(request.as_bytes()).unwrap();
+    stream.shutdown(std::net::Shutdown::Write).unwrap();
+    let answer = std::io::read_to_string(stream).unwrap();
+    assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
+    assert!(answer.contains("body is incomplete"), "{answer}");
+}
+
+#[test]
+fn a_body_with_too_many_values_does_not_reach_the_node() {
+    let service = Service::new(|ask| ask.reply.answer("seen"));
+    let post = |body: Value| service.client.post::<String>("/config", &body, TIMEOUT);
+    assert_eq!(post(json!({"list": vec![0; 60_000]})).unwrap(), "seen");
+    assert_eq!(post(json!({"text": "[{,".repeat(70_000)})).unwrap(), "seen");
+    let error = post(json!({"list": vec![json!({"a": null}); 40_000]})).unwrap_err();
+    assert!(error.to_string().ends_with("65536 JSON values"), "{error}");
+}
+
+#[test]
+fn only_a_change_can_have_an_unknown_outcome() {
+    let service = Service::new(drop);
+    let outcome = |reply: Result<Value, AdminError>| match reply {
+        Err(AdminError::Problem(problem)) => (problem.code, problem.outcome),
+        other => panic!("{other:?}"),
+    };
+    let post = |path| outcome(service.client.post(path, &json!({}), TIMEOUT));
+    let status = service.client.get("/status", &[], TIMEOUT);
+    assert_eq!(outcome(status), (2, Outcome::None));
+    assert_eq!(post("/config/plan"), (2, Outcome::None));
+    assert_eq!(post("/dry-run/groups/web/stop"), (2, Outcome::None));
+    assert_eq!(post("/groups/web/stop"), (112, Outcome::Unknown));
+}
+
 /// The id of an arbitrary unprivileged user.
 const NOBODY_UID: u32 = 65534;
 

@@ -126,6 +126,13 @@ pub trait Request: Serialize + DeserializeOwned {
     type Answer: DeserializeOwned;
 }
 
+/// Returns whether a request with this method and path changes nothing, whatever becomes of it.
+#[must_use]
+pub fn is_read(is_post: bool, path: &str) -> bool {
+    let plans = [PlanConfig::PATH, ResolveAddress::PATH, CheckStep::PATH];
+    !is_post || path.starts_with(DRY_RUN) || plans.contains(&path)
+}
+
 /// The options that every change to the cluster accepts.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]

@@ -1,5 +1,6 @@
 //! Forwards requests from either transport to the node, and waits for its replies.
 
+use super::body::check_values;
 use super::response::{JSON_LINES, Refusal, ResponseBody, response, with_freshness};
 use super::{DEFAULT_TIMEOUT, TIMEOUT_MAX};
 use crate::base::client::JSON;
@@ -7,15 +8,14 @@ use crate::base::client::incoming::{Ask, Ingress, RequesterIdentity, Verb};
 use crate::base::client::reply::{
     DocumentBuilder, LINES_MAX, LineWriter, Reply, ReplyBatch, ReplyWork,
 };
-use http_body_util::{BodyExt, Limited};
-use hyper::body::{Body, Bytes, Incoming};
+use hyper::body::Bytes;
 use hyper::header::ACCEPT;
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method, Response, StatusCode};
 use quorum_api::admin::{Outcome, Problem, WITHIN_HEADER, address};
 use quorum_api::exit::Exit;
 use quorum_api::requests::{
-    self, GetDescription, GetMetrics, ROUTES, Request, Route, match_path, openapi,
+    self, GetDescription, GetMetrics, PlanConfig, ROUTES, Request, Route, match_path, openapi,
 };
 use quorum_arbiter::host::now;
 use quorum_arbiter::process::threads;
@@ -32,9 +32,6 @@ const STREAMS_MAX: usize = 40;
 
 /// Number of streams that only root and `administer` tokens can use.
 const STREAMS_RESERVED: usize = 8;
-
-/// Timeout for receiving a request's body.
-const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Minimum interval between requests, counted across all unprivileged callers, so that they cannot
 /// overload the node.
@@ -124,24 +121,6 @@ impl Target {
         let next = format!("GET {}/openapi.json lists the endpoints", openapi::PREFIX);
         Refusal::new(StatusCode::NOT_FOUND, Problem::new(code::USAGE, what, next))
     }
-}
-
-/// Reads a body of at most `bytes_max` bytes. A body that announces more is rejected unread.
-pub(super) async fn read_body(body: Incoming, bytes_max: usize) -> Result<Bytes, Refusal> {
-    let too_long = || {
-        let message = format!("the request exceeds the limit of {bytes_max} bytes");
-        let problem = Problem::new(code::USAGE, message, "send a smaller request");
-        Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, problem)
-    };
-    if body.size_hint().lower() > bytes_max as u64 {
-        return Err(too_long());
-    }
-    let body = tokio::time::timeout(BODY_TIMEOUT, Limited::new(body, bytes_max).collect());
-    let body = body.await.map_err(|_elapsed| {
-        let next = "send the whole request without pausing";
-        Problem::new(code::USAGE, "timed out reading the request body", next)
-    })?;
-    Ok(body.map_err(|_long| too_long())?.to_bytes())
 }
 
 /// The queues and limits that all requests share.
@@ -241,6 +220,11 @@ impl Intake {
             &self.others
         };
         throttle.wait().await;
+        // A reader's thread parses a configuration file.
+        if !target.is::<PlanConfig>() {
+            check_values(&body)?;
+        }
+        let is_read = requests::is_read(target.verb == Verb::Post, &target.path);
         if target.is::<GetDescription>() {
             let describe = Box::new(|| serde_json::to_vec(&openapi::description()));
             return Ok(finish_reply(self, throttle, ReplyWork::Expensive(JSON, describe)).await?);
@@ -285,6 +269,8 @@ impl Intake {
         answered.map_err(|problem| {
             if lacks_rights && problem.code == code::REFUSED {
                 Refusal::new(StatusCode::FORBIDDEN, problem)
+            } else if is_read {
+                with_known_outcome(problem).into()
             } else {
                 problem.into()
             }
@@ -349,6 +335,15 @@ fn unknown_outcome_problem(code: u8, message: &str) -> Problem {
         message: message.to_owned(),
         next: "check `qctl status`, then run the same command again".to_owned(),
     }
+}
+
+/// Adapts an error to a request that cannot have changed anything.
+fn with_known_outcome(mut problem: Problem) -> Problem {
+    if problem.code == Exit::Unknown.code() {
+        problem.code = Exit::NotReady.code();
+    }
+    problem.outcome = Outcome::None;
+    problem
 }
 
 /// Returns whether `Accept` names Prometheus' text format. Plain `text/plain` does not count,

@@ -1,6 +1,7 @@
 //! Serves the administration interface on a Unix socket and over HTTPS, and the console.
 
 mod blocking;
+mod body;
 pub mod console;
 pub mod fuzzing;
 mod https;
@@ -27,6 +28,9 @@ fn admin_bytes_max(target: &intake::Target) -> usize {
     }
     REQUEST_BYTES_MAX
 }
+
+/// Timeout for the headers of a connection's next request, after which it is closed.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The timeout for a client that specifies none.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,16 +1,17 @@
 //! The administration server on the Unix socket, with one task per connection.
 
-use super::intake::{Intake, ReplyTimer, Target, read_body};
+use super::body::read_body;
+use super::intake::{Intake, ReplyTimer, Target};
 use super::linger::discard_input;
 use super::response::{Refusal, ResponseBody, document_response};
-use super::{REQUEST_BYTES_MAX, admin_bytes_max};
+use super::{IDLE_TIMEOUT, REQUEST_BYTES_MAX, admin_bytes_max};
 use crate::base::AdminStartError;
 use crate::base::client::incoming::{Ask, Ingress, RequesterIdentity, is_operator};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response};
-use hyper_util::rt::TokioIo;
+use hyper_util::rt::{TokioIo, TokioTimer};
 use nix::unistd::{Uid, User};
 use quorum_api::admin::Problem;
 use quorum_api::requests::{Caller, LogIn, LogOut, May, WhoAmI};
@@ -194,7 +195,10 @@ async fn serve_connection(intake: &Intake, node: &str, mut stream: UnixStream, u
         let result = handle_request(intake, connection, request).await;
         Ok::<_, Infallible>(result.unwrap_or_else(Refusal::into_response))
     });
-    let connection = http1::Builder::new().serve_connection(TokioIo::new(&mut stream), serve);
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(IDLE_TIMEOUT)
+        .serve_connection(TokioIo::new(&mut stream), serve);
     // A client that disconnected cannot receive the error.
     if connection.await.is_ok() {
         discard_input(stream).await;

@@ -3,6 +3,7 @@
 use super::certificate::Certificate;
 use super::delays::rate_limit_key;
 use super::gate::{Gate, Peer};
+use crate::http::IDLE_TIMEOUT;
 use crate::http::linger::discard_input;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -25,9 +26,6 @@ const CONNECTIONS_MAX: usize = 256;
 const CONNECTIONS_PER_ADDRESS_MAX: usize = 48;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Timeout for the headers of the next request, after which the connection is closed.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Maximum size of a request's headers, in bytes.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
