@@ -5,7 +5,10 @@
 //! One machine cannot run thousands of groups, so there are two parts. [`services`] measures three
 //! real services whose groups are stopped. [`planner`] measures the planner in this process, with
 //! 64 nodes on which all groups are online. Times are medians.
+//!
+//! With `--bursts`, it prints instead how long each request keeps the node's thread busy.
 
+mod bursts;
 mod planner;
 mod services;
 
@@ -15,7 +18,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
-const USAGE: &str = "usage: groups --qctl QCTL [--groups 125,1000,4000,8000] [--json]";
+const USAGE: &str = "usage: groups --qctl QCTL [--groups 125,1000,4000,8000] [--json | --bursts]";
 
 /// The goals at 8,000 groups.
 const GOALS: [Figure; 5] = [
@@ -34,10 +37,12 @@ struct Arguments {
     /// The numbers of groups, in ascending order.
     sizes: Vec<usize>,
     json: bool,
+    bursts: bool,
 }
 
 fn parse_arguments() -> Option<Arguments> {
     let (mut program, mut sizes, mut json) = (None, vec![125, 1000, 4000, 8000], false);
+    let mut bursts = false;
     let mut words = std::env::args().skip(1);
     while let Some(word) = words.next() {
         match word.as_str() {
@@ -50,16 +55,18 @@ fn parse_arguments() -> Option<Arguments> {
                     .collect::<Option<_>>()?;
             }
             "--json" => json = true,
+            "--bursts" => bursts = true,
             _ => return None,
         }
     }
     sizes.sort_unstable();
     let is_valid = |size| (1..=quorum_core::views::GROUPS_MAX).contains(size);
-    let program = program.filter(|_| sizes.iter().all(is_valid))?;
+    let program = program.filter(|_| sizes.iter().all(is_valid) && !(json && bursts))?;
     Some(Arguments {
         program,
         sizes,
         json,
+        bursts,
     })
 }
 
@@ -77,6 +84,10 @@ fn run(arguments: &Arguments) -> io::Result<()> {
     let services = Services::start(&arguments.program)?;
     let mut out = io::stdout();
     for &groups in &arguments.sizes {
+        if arguments.bursts {
+            bursts::print(&services, groups)?;
+            continue;
+        }
         let figures = [services.measure(groups)?, planner::measure(groups)?].concat();
         let figures = figures
             .into_iter()

@@ -14,7 +14,7 @@ const ASSIGNED: Position = Position {
     place: 1,
 };
 
-fn node_name(number: usize) -> String {
+pub(crate) fn node_name(number: usize) -> String {
     format!("node-{:02}", number % NODES_MAX)
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn measure(groups: usize) -> io::Result<Vec<Figure>> {
     ])
 }
 
-fn healthy_cluster(groups: usize) -> io::Result<(Database, Facts)> {
+pub(crate) fn healthy_cluster(groups: usize) -> io::Result<(Database, Facts)> {
     let mut seen = Facts {
         owner: node_name(1),
         ..Facts::default()

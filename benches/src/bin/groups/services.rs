@@ -78,6 +78,26 @@ impl Services {
         ])
     }
 
+    /// Creates a file that commands can name.
+    pub(crate) fn write(&self, name: &str, text: &str) -> io::Result<()> {
+        fs::write(self.dir.join(name), text)
+    }
+
+    pub(crate) fn run_on_owner(&self, line: &str) -> io::Result<Vec<u8>> {
+        self.run(OWNER, line, &[])
+    }
+
+    /// Returns the process id of the owner's service.
+    pub(crate) fn owner_id(&self) -> io::Result<String> {
+        self.process_id(OWNER)
+    }
+
+    fn process_id(&self, node: &str) -> io::Result<String> {
+        let argument = format!("{}\0", self.dir.join(node).display());
+        let id = processes_with(&argument).next();
+        id.ok_or_else(|| io::Error::other(format!("{node} is not running")))
+    }
+
     /// Sends an HTTP request to the owner, and reads the whole response.
     fn request(&self, line: &str, body: &str) -> io::Result<()> {
         let mut stream = UnixStream::connect(self.dir.join(OWNER).join("run/qctl.sock"))?;
@@ -119,18 +139,10 @@ impl Services {
 
     /// Returns the resident memory of a node's service, including the program's own pages.
     fn resident_mb(&self, node: &str) -> io::Result<f64> {
-        let argument = format!("{}\0", self.dir.join(node).display());
-        let kib = processes_with(&argument).find_map(|id| {
-            let status = fs::read_to_string(format!("/proc/{id}/status")).ok()?;
-            status
-                .split_once("VmRSS:")?
-                .1
-                .split_whitespace()
-                .next()?
-                .parse::<f64>()
-                .ok()
-        });
-        let kib = kib.ok_or_else(|| io::Error::other(format!("{node} is not running")))?;
+        let status = fs::read_to_string(format!("/proc/{}/status", self.process_id(node)?))?;
+        let rest = status.split_once("VmRSS:").unwrap_or_default().1;
+        let kib = rest.split_whitespace().next().unwrap_or_default();
+        let kib: f64 = kib.parse().map_err(io::Error::other)?;
         Ok(kib * 1024.0 / 1e6)
     }
 }
