@@ -40,6 +40,8 @@ mod shared_disk;
 pub mod size;
 #[cfg(any(feature = "linux", feature = "initiator", feature = "target"))]
 pub mod tcp;
+#[cfg(feature = "iscsi")]
+pub mod text;
 pub mod wire;
 
 pub use access::Access;

@@ -14,10 +14,10 @@ use qctl_toolkit::common::ssh::{check_destination, ssh_command};
 use qctl_toolkit::common::words::quoted;
 use quorum_api::admin::{AdminClient, AdminError};
 use quorum_api::requests::GetWaiting;
-use std::fs::{self, File};
+use std::fs::{File, Permissions};
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -85,8 +85,13 @@ impl Tunnel {
             let next = "install OpenSSH's client, and check that /tmp is writable";
             Failure::new(Exit::CannotOpen, message, next)
         };
-        let dir = SocketDir::new().map_err(local_failure)?;
-        let local = dir.0.join("socket");
+        // A socket's path must be short and, for ssh, contain no colon.
+        let dir = tempfile::Builder::new()
+            .prefix("qctl-ssh-")
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir_in("/tmp")
+            .map_err(local_failure)?;
+        let local = dir.path().join("socket");
         let forward = format!("-L{}:{}", local.display(), remote.display());
         let mut ssh = Ssh::start(destination, forward, options).map_err(local_failure)?;
         if !ssh.wait_until_ready() {
@@ -165,21 +170,5 @@ impl Drop for Ssh {
         let _unshared = self.cancel.status();
         let _gone = self.process.kill();
         let _ended = self.process.wait();
-    }
-}
-
-/// A temporary directory that only this user can access. It is in /tmp because a socket's path must
-/// be short and, for ssh, contain no colon.
-struct SocketDir(PathBuf);
-
-impl SocketDir {
-    fn new() -> io::Result<Self> {
-        Ok(Self(nix::unistd::mkdtemp("/tmp/qctl-ssh-XXXXXX")?))
-    }
-}
-
-impl Drop for SocketDir {
-    fn drop(&mut self) {
-        let _gone = fs::remove_dir_all(&self.0);
     }
 }

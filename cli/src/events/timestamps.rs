@@ -5,7 +5,7 @@ use qctl_toolkit::common::clock;
 use qctl_toolkit::common::screen::Screen;
 use qctl_toolkit::common::table::Table;
 use time::macros::format_description;
-use time::{Date, Month, OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};
+use time::{OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};
 
 /// The start of the requested period.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -114,38 +114,22 @@ fn is_timestamp_prefix(text: &str) -> bool {
 
 /// Parses `2026-01-31T14:05[:09[.123]]` followed by `Z` or an offset.
 pub(crate) fn parse_zoned_timestamp(text: &str) -> Option<OffsetDateTime> {
-    let (date, rest) = text.split_once('T')?;
-    let (time, zone) = rest.split_at(rest.find(['Z', '+', '-'])?);
-    let mut parts = date.splitn(3, '-');
-    let year = parts.next()?.parse().ok()?;
-    let month = Month::try_from(parts.next()?.parse::<u8>().ok()?).ok()?;
-    let date = Date::from_calendar_date(year, month, parts.next()?.parse().ok()?).ok()?;
-    let moment = PrimitiveDateTime::new(date, parse_time_of_day(time.trim_end())?);
-    Some(moment.assume_offset(parse_utc_offset(zone)?))
-}
-
-fn parse_utc_offset(zone: &str) -> Option<UtcOffset> {
-    if zone == "Z" {
-        return Some(UtcOffset::UTC);
-    }
-    let digits = zone.get(1..)?.replace(':', "");
-    let (hours, minutes) = digits.split_at_checked(2)?;
-    let minutes = if minutes.is_empty() { "0" } else { minutes };
-    let offset = UtcOffset::from_hms(hours.parse().ok()?, minutes.parse().ok()?, 0).ok()?;
-    Some(if zone.starts_with('-') {
-        -offset
-    } else {
-        offset
-    })
+    let format = format_description!(
+        version = 2,
+        "[year]-[month padding:none]-[day padding:none]T[hour padding:none]:[minute padding:none]\
+         [optional [:[second padding:none][optional [.[subsecond]]]]][optional [ ]]\
+         [offset_hour sign:mandatory][optional [:]][optional [[offset_minute]]]"
+    );
+    OffsetDateTime::parse(&text.replace('Z', "+00"), format).ok()
 }
 
 fn parse_time_of_day(text: &str) -> Option<Time> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
-    let mut parts = whole.splitn(3, ':').map(|part| part.parse::<u8>().ok());
-    let (hour, minute) = (parts.next()??, parts.next()??);
-    let second = parts.next().unwrap_or(Some(0))?;
-    let milli = format!("{fraction:0<3}").get(..3)?.parse().ok()?;
-    Time::from_hms_milli(hour, minute, second, milli).ok()
+    let format = format_description!(
+        version = 2,
+        "[hour padding:none]:[minute padding:none]\
+         [optional [:[second padding:none][optional [.[subsecond]]]]]"
+    );
+    Time::parse(text, format).ok()
 }
 
 /// Parses `today`, `yesterday`, or a local time such as `14:05`. A time of day refers to its most
@@ -203,6 +187,8 @@ mod tests {
             ("2026-01-31 13:05", "2026-01-31T13:05"),
             ("2026-01-31T13:05:09.123Z", "2026-01-31T13:05:09.123"),
             ("2026-01-31T00:05+01:00", "2026-01-30T23:05:00.000"),
+            ("2026-1-31T9:05-00:30", "2026-01-31T09:35:00.000"),
+            ("2026-01-31T13:05:09.1239+02", "2026-01-31T11:05:09.123"),
             ("2026-01-31 13:05:09.5 -0330", "2026-01-31T16:35:09.500"),
         ] {
             assert_eq!(parse_since(typed).unwrap().utc, utc);

@@ -28,6 +28,7 @@ pub(super) fn read_value(context: &mut Context, name: &str) -> Result<String, Fa
             "the value is longer than {VALUE_BYTES_MAX} bytes"
         )));
     }
+    // Unlike a text file, a secret is never transcoded or repaired.
     let text = str::from_utf8(&bytes).map_err(|_| {
         invalid("the value is not UTF-8 text; encode binary data with base64".into())
     })?;
@@ -36,7 +37,8 @@ pub(super) fn read_value(context: &mut Context, name: &str) -> Result<String, Fa
     Ok(if line.contains('\n') { text } else { line }.to_owned())
 }
 
-/// Reads one line from the terminal without echoing it.
+/// Reads one line from the terminal without echoing it. `rpassword` would leave further pasted
+/// lines for the shell to run.
 fn prompt(context: &mut Context, name: &str) -> io::Result<Vec<u8>> {
     let mut terminal = io::stdin();
     let original = tcgetattr(&terminal)?;
@@ -52,7 +54,7 @@ fn prompt(context: &mut Context, name: &str) -> io::Result<Vec<u8>> {
     ));
     let mut line = vec![0; TERMINAL_LINE_BYTES];
     let length = terminal.read(&mut line);
-    // Discard further pasted lines, which the shell would otherwise run.
+    // This discards the further lines.
     tcsetattr(&terminal, SetArg::TCSAFLUSH, &original)?;
     line.truncate(length?);
     match line.last() {

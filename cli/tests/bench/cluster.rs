@@ -85,12 +85,10 @@ fn assert_cleans_up_after(signal: Signal, code: Option<i32>) {
         .stdout(Stdio::piped());
     let mut bench = RunningProcess::spawn(command);
     bench.until("run");
-    let name = format!("qctl-bench-cluster-{}/", bench.process.id());
-    let dirs = [
-        std::path::Path::new("/dev/shm").join(&name),
-        folder.file(&name),
-    ];
-    let dir = dirs.iter().find(|dir| dir.exists()).unwrap();
+    let name = format!("qctl-bench-cluster-{}-", bench.process.id());
+    let mut entries = std::fs::read_dir("/dev/shm").unwrap().flatten();
+    let dir = entries.find(|entry| entry.file_name().to_string_lossy().starts_with(&name));
+    let dir = dir.unwrap().path();
     let has_processes = || {
         let processes = std::fs::read_dir("/proc").unwrap().flatten();
         processes

@@ -13,10 +13,9 @@ use scsi::wire::cdb::{Cdb, Command};
 use scsi::wire::sense::Sense;
 use scsi::wire::status::Status;
 use std::collections::BTreeSet;
-use std::fs::DirBuilder;
-use std::hash::{BuildHasher, RandomState};
+use std::fs::Permissions;
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 use std::time::Duration;
@@ -30,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// its files.
 #[derive(Debug)]
 pub struct Disk {
-    dir: PathBuf,
+    dir: tempfile::TempDir,
     paths: u8,
     /// Commands hold the read lock, so a fault begins between commands.
     faults: Arc<RwLock<Faults>>,
@@ -62,9 +61,10 @@ impl Disk {
             let why = format!("a node needs 1 to {PATHS_MAX} paths, not {paths}");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, why));
         }
-        let unique = RandomState::new().hash_one(std::process::id());
-        let dir = std::env::temp_dir().join(format!("quorum-testing-{unique:016x}"));
-        DirBuilder::new().mode(0o700).create(&dir)?;
+        let dir = tempfile::Builder::new()
+            .prefix("quorum-testing-")
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir()?;
         let disk = Self {
             dir,
             paths,
@@ -145,11 +145,14 @@ impl Disk {
     /// Returns the value of `QCTL_HOST_FILES` with which `qctl disk held` shows a node.
     #[must_use]
     pub fn host_files(&self, node: u8) -> PathBuf {
-        self.dir.join(format!("node{node}"))
+        self.dir.path().join(format!("node{node}"))
     }
 
     fn name_for(&self, nexus: &str) -> String {
-        format!("emu:{}?nexus={nexus}", self.dir.join("disk").display())
+        format!(
+            "emu:{}?nexus={nexus}",
+            self.dir.path().join("disk").display()
+        )
     }
 
     fn faults(&self) -> RwLockWriteGuard<'_, Faults> {
@@ -160,7 +163,6 @@ impl Disk {
 impl Drop for Disk {
     fn drop(&mut self) {
         self.power_off();
-        let _best_effort = std::fs::remove_dir_all(&self.dir);
     }
 }
 

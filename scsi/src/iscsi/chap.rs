@@ -15,6 +15,7 @@
 //! * a secret leaves this module only in hashed form, and is never printed;
 //! * responses are compared in constant time.
 
+use data_encoding::{BASE64, HEXLOWER, HEXLOWER_PERMISSIVE};
 use std::fmt;
 
 /// RFC 7143 12.1.3: a challenge has at most 1024 bytes.
@@ -133,12 +134,7 @@ pub fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
 /// Encodes a binary value in hexadecimal.
 #[must_use]
 pub fn encode(bytes: &[u8]) -> String {
-    use fmt::Write as _;
-    let mut text = String::from("0x");
-    for byte in bytes {
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
+    format!("0x{}", HEXLOWER.encode(bytes))
 }
 
 /// Decodes a binary value of 1 to 1024 bytes from hexadecimal (`0x`) or base64 (`0b`).
@@ -146,62 +142,19 @@ pub fn encode(bytes: &[u8]) -> String {
 pub fn decode(text: &str) -> Option<Vec<u8>> {
     let (prefix, digits) = text.split_at_checked(2)?;
     let bytes = match prefix {
-        "0x" | "0X" => decode_hex(digits)?,
-        "0b" | "0B" => decode_base64(digits)?,
+        // An odd number of digits means that the leading zero was omitted.
+        "0x" | "0X" => {
+            let zero = "0".repeat(digits.len() % 2);
+            HEXLOWER_PERMISSIVE
+                .decode((zero + digits).as_bytes())
+                .ok()?
+        }
+        "0b" | "0B" => BASE64.decode(digits.as_bytes()).ok()?,
         _ => return None,
     };
     (1..=BINARY_BYTES_MAX)
         .contains(&bytes.len())
         .then_some(bytes)
-}
-
-fn decode_hex(digits: &str) -> Option<Vec<u8>> {
-    if digits.len() > 2 * BINARY_BYTES_MAX {
-        return None;
-    }
-    let nibbles: Vec<u8> = digits
-        .chars()
-        .map(|digit| {
-            digit
-                .to_digit(16)
-                .and_then(|value| u8::try_from(value).ok())
-        })
-        .collect::<Option<_>>()?;
-    // An odd number of digits means that the leading zero was omitted.
-    let (first, rest) = nibbles.split_at(nibbles.len() % 2);
-    let mut bytes = first.to_vec();
-    let (pairs, _) = rest.as_chunks();
-    bytes.extend(pairs.iter().map(|[high, low]| high << 4 | low));
-    Some(bytes)
-}
-
-fn decode_base64(digits: &str) -> Option<Vec<u8>> {
-    if digits.len() > BINARY_BYTES_MAX.div_ceil(3) * 4 || !digits.len().is_multiple_of(4) {
-        return None;
-    }
-    let content = digits.trim_end_matches('=');
-    if digits.len() - content.len() > 2 {
-        return None;
-    }
-    let mut bytes = Vec::with_capacity(content.len());
-    let (mut bits, mut held) = (0_u32, 0);
-    for digit in content.bytes() {
-        let value = match digit {
-            b'A'..=b'Z' => digit - b'A',
-            b'a'..=b'z' => digit - b'a' + 26,
-            b'0'..=b'9' => digit - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
-            _ => return None,
-        };
-        bits = bits << 6 | u32::from(value);
-        held += 6;
-        if held >= 8 {
-            held -= 8;
-            bytes.push((bits >> held & 0xff) as u8);
-        }
-    }
-    Some(bytes)
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@
 //! also strips surrounding quotes. A `#` inside quotes does not start a comment.
 
 use crate::iscsi::chap::{Credentials, Secret};
+use crate::text;
 
 /// Maximum number of initiators in a secrets file. This equals the target's session limit.
 const INITIATORS_MAX: usize = 64;
@@ -43,22 +44,15 @@ pub struct KeyringError {
 }
 
 impl Keyring {
-    /// Parses a file, accepting a byte-order mark, UTF-16 and any line endings. Comments may use
-    /// any encoding. Names and secrets must be UTF-8 or UTF-16, because their bytes would otherwise
-    /// depend on the editor.
+    /// Parses a file with any line endings, which [`text::decode`] decodes.
     ///
     /// # Errors
     /// [`KeyringError`].
     pub fn parse_bytes(bytes: &[u8]) -> Result<Self, KeyringError> {
-        let text = match bytes {
-            [0xff, 0xfe, rest @ ..] => decode_utf16_lossy(rest, u16::from_le_bytes),
-            [0xfe, 0xff, rest @ ..] => decode_utf16_lossy(rest, u16::from_be_bytes),
-            // A secrets file starts with an ASCII character, so a zero byte next to that character
-            // indicates UTF-16.
-            [1..=u8::MAX, 0, ..] => decode_utf16_lossy(bytes, u16::from_le_bytes),
-            [0, 1..=u8::MAX, ..] => decode_utf16_lossy(bytes, u16::from_be_bytes),
-            [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8_lossy(rest).into_owned(),
-        };
+        let text = text::decode(bytes).map_err(|why| KeyringError {
+            line: 1,
+            why: format!("{why}; save it as UTF-8"),
+        })?;
         Self::parse(&text.replace("\r\n", "\n").replace('\r', "\n"))
     }
 
@@ -161,12 +155,6 @@ impl Keyring {
     }
 }
 
-/// Decodes UTF-16. Invalid units become U+FFFD, which is rejected in names and secrets.
-fn decode_utf16_lossy(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
-    let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-    String::from_utf16_lossy(&units)
-}
-
 /// Strips surrounding quotes and a trailing comment.
 fn unquote(text: &str) -> &str {
     for quote in ['"', '\''] {
@@ -259,8 +247,6 @@ mod tests {
             [b"\xef\xbb\xbf", SAMPLE_KEYRING.as_bytes()].concat(),
             [b"\xff\xfe", &little[..]].concat(),
             [b"\xfe\xff", &big[..]].concat(),
-            little,
-            big,
             SAMPLE_KEYRING.replace('\n', "\r\n").into_bytes(),
             SAMPLE_KEYRING.replace('\n', "\r").into_bytes(),
             [b"# Schl\xfcssel\n", SAMPLE_KEYRING.as_bytes()].concat(),
@@ -270,6 +256,10 @@ mod tests {
             let second = keyring.choose(Some("b")).unwrap();
             assert!(second.secret.is_same(&Secret::new(*b"second-secret")));
             assert_eq!(keyring.initiators.len(), 2);
+        }
+        for unmarked in [little, big] {
+            let error = Keyring::parse_bytes(&unmarked).unwrap_err();
+            assert!(error.why.contains("without a byte order mark"), "{error}");
         }
     }
 

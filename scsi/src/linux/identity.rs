@@ -6,6 +6,7 @@ use crate::disk::{Address, Identity};
 use crate::reservation::{HostId, NexusId};
 use crate::wire::transport_id::TransportId;
 use crate::wire::vpd::{DeviceIdentification, UnitSerial};
+use data_encoding::HEXLOWER_PERMISSIVE;
 use std::path::Path;
 
 /// The unit of sizes in sysfs, regardless of the logical block size.
@@ -232,24 +233,9 @@ fn sas_initiator(device: &Path) -> Option<TransportId> {
 
 /// Parses exactly `N` bytes of hexadecimal, with optional `0x` and dashes.
 fn parse_hex_array<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let digits: Vec<u8> = text
-        .strip_prefix("0x")
-        .unwrap_or(text)
-        .bytes()
-        .filter(|&byte| byte != b'-')
-        .map(|byte| {
-            char::from(byte)
-                .to_digit(16)
-                .and_then(|d| u8::try_from(d).ok())
-        })
-        .collect::<Option<_>>()?;
-    let (pairs, _) = digits.as_chunks();
-    let bytes: Vec<u8> = pairs.iter().map(|[high, low]| high << 4 | low).collect();
-    if digits.len() == 2 * N {
-        bytes.try_into().ok()
-    } else {
-        None
-    }
+    let digits = text.strip_prefix("0x").unwrap_or(text).replace('-', "");
+    let bytes = HEXLOWER_PERMISSIVE.decode(digits.as_bytes());
+    bytes.ok()?.try_into().ok()
 }
 
 /// Returns this host's ID as an NVMe registrant, if all controllers have the same known host

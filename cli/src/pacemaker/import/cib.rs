@@ -1,6 +1,7 @@
 //! The XML of a CIB: its sections, references between elements, sets of attributes, scores and
 //! times.
 
+use quorum_resources::kinds::parse_pacemaker_duration;
 use roxmltree::{Document, Node, ParsingOptions};
 use std::collections::BTreeMap;
 
@@ -302,26 +303,8 @@ pub(super) fn parse_flag(text: &str) -> Option<bool> {
     }
 }
 
-/// Parses a duration such as `20`, `20s`, `500ms`, `2min` or `PT1M30S` into seconds, rounding up.
+/// Parses a duration into seconds, rounding up.
 pub(super) fn parse_seconds(text: &str) -> Option<i64> {
-    let text = text.trim().to_ascii_lowercase();
-    let is_iso = text.starts_with("pt");
-    let (mut rest, mut ms) = (text.trim_start_matches("pt"), 0_u64);
-    loop {
-        let (number, after) = rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count());
-        let letters = after.bytes().take_while(|byte| !byte.is_ascii_digit());
-        let (unit, after) = after.split_at(letters.count());
-        let unit = match unit.trim() {
-            "ms" | "msec" => 1,
-            "" | "s" | "sec" => 1000,
-            "m" | "min" => 60_000,
-            "h" | "hr" => 3_600_000,
-            _ => return None,
-        };
-        ms = ms.checked_add(number.parse::<u64>().ok()?.checked_mul(unit)?)?;
-        if after.is_empty() {
-            return ms.div_ceil(1000).try_into().ok();
-        }
-        rest = is_iso.then_some(after)?;
-    }
+    let micros = parse_pacemaker_duration(text)?.as_micros();
+    micros.div_ceil(1_000_000).try_into().ok()
 }

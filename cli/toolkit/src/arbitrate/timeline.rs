@@ -6,10 +6,13 @@
 //! ```
 
 use super::record::Record;
+use crate::common::clock::UTC_MILLISECONDS;
 use crate::common::output::{DETAIL_STYLE, Report};
 use anstyle::Style;
 use serde_json::Value;
 use std::io::{self, Write};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 /// What the first column of a timeline shows.
 #[derive(Clone, Copy)]
@@ -63,9 +66,9 @@ impl Report for Line<'_> {
 
 /// Gives a UTC time in RFC 3339 exactly three decimals.
 fn to_milliseconds(time: &str) -> String {
-    let time = time.trim_end_matches('Z');
-    let (seconds, fraction) = time.split_once('.').unwrap_or((time, ""));
-    format!("{seconds}.{fraction:0<3.3}Z")
+    let moment = OffsetDateTime::parse(time, &Rfc3339).ok();
+    let shown = moment.and_then(|moment| moment.format(UTC_MILLISECONDS).ok());
+    shown.unwrap_or_else(|| time.to_owned())
 }
 
 /// Formats the time since `began_ns` as `1.234s`.

@@ -58,7 +58,8 @@ pub struct TestDisk {
 /// log can be created there.
 fn serve_new_disk() -> Result<(ServedTarget, TempDir), Failure> {
     let serve = |dir: TempDir| Ok((ServedTarget::with_log(dir.path(), CLUSTER)?, dir));
-    serve(TempDir::in_memory("bench-disk")?)
+    TempDir::in_memory("bench-disk")
+        .and_then(serve)
         .or_else(|_: Failure| serve(TempDir::new("bench-disk")?))
 }
 

@@ -2,7 +2,13 @@
 
 use std::time::Duration;
 use time::OffsetDateTime;
+use time::format_description::StaticFormatDescription;
 use time::format_description::well_known::Rfc3339;
+use time::macros::format_description;
+
+/// A UTC time in RFC 3339, with exactly three decimals.
+pub(crate) const UTC_MILLISECONDS: StaticFormatDescription =
+    format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
 
 /// A timestamp in two forms: RFC 3339 for display, and monotonic nanoseconds for arithmetic.
 #[derive(Clone, Debug, serde::Serialize, schemars::JsonSchema)]

@@ -5,8 +5,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// Reads a file, or standard input for `-`. Invalid UTF-8 becomes replacement characters, so that a
-/// Latin-1 letter in a comment is harmless. The caller rejects replacement characters in values.
+/// Reads a file, or standard input for `-`. The caller rejects U+FFFD in values, as
+/// [`scsi::text::decode`] explains.
 pub fn read(path: &Path, bytes_max: usize) -> Result<String, Failure> {
     let name = name(path);
     let mut bytes = Vec::new();
@@ -25,14 +25,13 @@ pub fn read(path: &Path, bytes_max: usize) -> Result<String, Failure> {
             "specify a file, or - for standard input",
         )
     })?;
-    let text = decode_text(&bytes);
-    if text.len() > bytes_max {
+    let text = scsi::text::decode(&bytes).map_err(|why| {
+        let message = format!("{name} is not a text file: {why}");
+        Failure::usage(message, "save it as text, in UTF-8")
+    })?;
+    if text.len() > bytes_max || bytes.len() as u64 == limit {
         let message = format!("{name} is larger than {bytes_max} bytes");
         return Err(Failure::usage(message, "check that it is the right file"));
-    }
-    if text.contains('\0') {
-        let message = format!("{name} is not a text file");
-        return Err(Failure::usage(message, "save it as text, in UTF-8"));
     }
     Ok(text)
 }
@@ -43,21 +42,4 @@ pub fn name(path: &Path) -> String {
         return "standard input".to_owned();
     }
     path.display().to_string()
-}
-
-fn decode_text(bytes: &[u8]) -> String {
-    let wide = |unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units)
-    };
-    let text = match bytes {
-        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => wide(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => wide(u16::from_be_bytes),
-        _ => String::from_utf8_lossy(bytes).into_owned(),
-    };
-    // `copy` on Windows ends a text with Ctrl-Z.
-    let text = text
-        .trim_start_matches('\u{feff}')
-        .trim_end_matches('\u{1a}');
-    text.to_owned()
 }

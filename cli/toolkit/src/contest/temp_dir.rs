@@ -1,44 +1,33 @@
 //! A temporary directory for the files of a demo or benchmark.
 
 use crate::common::exit::{Exit, Failure};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-/// The standard in-memory file system on Linux.
-const IN_MEMORY_DIR: &str = "/dev/shm";
-
-/// A directory that is removed on drop.
-pub struct TempDir(PathBuf);
+/// A directory that is removed on drop. Its name has its purpose, this process and a random part.
+pub struct TempDir(tempfile::TempDir);
 
 impl TempDir {
-    /// Creates a directory named after its purpose and this process.
+    /// Creates the directory below `TMPDIR`.
     pub fn new(what: &str) -> Result<Self, Failure> {
-        let path = std::env::temp_dir().join(format!("qctl-{what}-{}", std::process::id()));
-        std::fs::create_dir(&path).map_err(|error| {
-            Failure::new(
-                Exit::CannotOpen,
-                format!("cannot create {}: {error}", path.display()),
-                format!("specify a writable directory: TMPDIR=DIR qctl {what}"),
-            )
-        })?;
-        Ok(Self(path))
+        let next = format!("specify a writable directory: TMPDIR=DIR qctl {what}");
+        Self::below(&std::env::temp_dir(), what, &next)
     }
 
-    /// Creates the directory in memory if possible, and otherwise falls back to [`Self::new`].
+    /// Creates the directory in memory.
     pub fn in_memory(what: &str) -> Result<Self, Failure> {
-        let path = Path::new(IN_MEMORY_DIR).join(format!("qctl-{what}-{}", std::process::id()));
-        match std::fs::create_dir(&path) {
-            Ok(()) => Ok(Self(path)),
-            Err(_) => Self::new(what),
-        }
+        Self::below(Path::new("/dev/shm"), what, "mount a tmpfs on /dev/shm")
+    }
+
+    fn below(parent: &Path, what: &str, next: &str) -> Result<Self, Failure> {
+        let prefix = format!("qctl-{what}-{}-", std::process::id());
+        let created = tempfile::TempDir::with_prefix_in(prefix, parent);
+        created.map(Self).map_err(|why| {
+            let message = format!("cannot create a temporary directory: {why}");
+            Failure::new(Exit::CannotOpen, message, next)
+        })
     }
 
     pub fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _best_effort = std::fs::remove_dir_all(&self.0);
+        self.0.path()
     }
 }

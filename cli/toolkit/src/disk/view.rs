@@ -3,6 +3,7 @@
 use super::session::{DiskInfo, PathAttention, Reading};
 use crate::common::output::{DETAIL_STYLE, HEADING_STYLE, WARNING_STYLE};
 use crate::common::words;
+use bytesize::ByteSize;
 use quorum_arbiter::disk::classify::KeyFormat;
 use scsi::disk::Identity;
 use scsi::procedures::own::Attribution;
@@ -40,23 +41,7 @@ pub(crate) fn describe_size(identity: &Identity) -> String {
     ) else {
         return "unknown".to_owned();
     };
-    format!("{} ({count} blocks of {block} bytes)", format_bytes(bytes))
-}
-
-/// Formats a byte count with a binary unit and one decimal.
-pub(crate) fn format_bytes(bytes: u64) -> String {
-    const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
-    if bytes < 1024 {
-        return format!("{bytes} bytes");
-    }
-    let mut unit = 0;
-    let mut scale = 1024_u64;
-    while unit + 1 < UNITS.len() && bytes / scale >= 1024 {
-        scale *= 1024;
-        unit += 1;
-    }
-    let tenths = u128::from(bytes) * 10 / u128::from(scale);
-    format!("{}.{} {}", tenths / 10, tenths % 10, UNITS[unit])
+    format!("{} ({count} blocks of {block} bytes)", ByteSize(bytes))
 }
 
 /// Writes the reservation state as text.
@@ -149,17 +134,4 @@ pub(crate) fn write_attentions(page: &mut dyn Write, observed: &[PathAttention])
 /// Formats a count with the matching noun: `1 nexus`, `2 nexuses`.
 pub(crate) fn format_count(number: usize, one: &str, many: &str) -> String {
     format!("{number} {}", if number == 1 { one } else { many })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sizes_have_a_unit_and_one_decimal() {
-        assert_eq!(format_bytes(512), "512 bytes");
-        assert_eq!(format_bytes(1024), "1.0 KiB");
-        assert_eq!(format_bytes(1536 * 1024), "1.5 MiB");
-        assert_eq!(format_bytes(u64::MAX), "15.9 EiB");
-    }
 }

@@ -6,6 +6,7 @@ use crate::common::exit::{Exit, Failure};
 use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, Report};
 use crate::common::words::quoted;
 use crate::disk::superblock::{Number, Owner, describe_owner};
+use data_encoding::HEXLOWER;
 use qlog::inspect::{Item, dump};
 use qlog::{Epoch, Generation, Lsn};
 use schemars::JsonSchema;
@@ -100,10 +101,6 @@ struct DumpReport {
     all: bool,
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Renders bytes as ASCII, with a dot for each unprintable byte.
 fn to_printable_ascii(bytes: &[u8]) -> String {
     let shown = |byte: &u8| match byte {
@@ -176,7 +173,7 @@ impl Report for DumpReport {
             } => Document::Record {
                 frame: frame(*lsn, *epoch, *generation, *offset),
                 bytes: bytes.len(),
-                data: self.all.then(|| hex(bytes)),
+                data: self.all.then(|| HEXLOWER.encode(bytes)),
             },
             Item::EpochStart {
                 lsn,
@@ -237,7 +234,7 @@ impl Report for DumpReport {
                             page,
                             "            {:06x}  {:<32}  {}",
                             index * BYTES_PER_LINE,
-                            hex(line),
+                            HEXLOWER.encode(line),
                             to_printable_ascii(line)
                         )?;
                     }

@@ -201,7 +201,7 @@ fn is_readable(storage: &dyn Storage, progress: &mut dyn FnMut(u64)) -> bool {
     true
 }
 
-/// Formats a byte count for display.
+/// Formats a byte count exactly, since messages compare sizes that `ByteSize` would round alike.
 pub(super) fn format_bytes(count: u64) -> String {
     const UNITS: [(&str, u64); 3] = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
     for (unit, size) in UNITS {

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 /// Parses a duration with a unit: `500ms`, `2s`, `1m`, `1h`, `1d`.
 ///
+/// This is not `humantime`, which takes `1M` for a month and `1 30m` for 130 minutes.
+///
 /// # Errors
 /// Returns what was expected.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {

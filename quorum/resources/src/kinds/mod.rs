@@ -61,6 +61,7 @@ pub use filesystem::lost_mounts::GroupMount;
 pub use host_facts::{HostFacts, Prerequisite, prerequisite_dirs};
 pub(crate) use host_facts::{RestoreStage, ShutdownStage};
 pub use ocf::external::{external_work, probe_agent};
+pub use ocf::meta_data::parse_duration as parse_pacemaker_duration;
 pub use rehearsal::{Finding, has_rehearsal, rehearse};
 pub use table::{check, content_of, existing_parameters, kinds, look_up_type, open, runs_as};
 pub use type_info::{ParameterInfo, ResourceTypeInfo};

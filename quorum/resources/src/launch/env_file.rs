@@ -46,16 +46,9 @@ fn read_bytes(path: &str) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn parse(bytes: &[u8]) -> Result<Vec<Variable>, (usize, &'static str)> {
-    const NOT_UTF8: &str = "unsupported encoding; save the file as UTF-8";
-    if bytes.contains(&0) {
-        return Err((1, NOT_UTF8));
-    }
-    // Invalid bytes are harmless in a comment.
-    let text = String::from_utf8_lossy(bytes).replace("\r\n", "\n");
-    let text = text
-        .trim_start_matches('\u{feff}')
-        .trim_end_matches('\u{1a}');
+fn parse(bytes: &[u8]) -> Result<Vec<Variable>, (usize, String)> {
+    let text = scsi::text::decode(bytes).map_err(|why| (1, format!("{why}; save it as UTF-8")))?;
+    let text = text.replace("\r\n", "\n");
     let mut lines = (1..).zip(text.split(['\n', '\r']));
     let mut variables = Vec::new();
     while let Some((number, line)) = lines.next() {
@@ -64,9 +57,13 @@ fn parse(bytes: &[u8]) -> Result<Vec<Variable>, (usize, &'static str)> {
             continue;
         }
         let following = lines.by_ref().map(|(_, line)| line);
-        let (name, value) = parse_assignment(line, following).map_err(|why| (number, why))?;
+        let (name, value) =
+            parse_assignment(line, following).map_err(|why| (number, why.into()))?;
         if value.contains(char::REPLACEMENT_CHARACTER) {
-            return Err((number, NOT_UTF8));
+            return Err((
+                number,
+                "unsupported encoding; save the file as UTF-8".into(),
+            ));
         }
         variables.push((name, value));
     }
@@ -146,6 +143,7 @@ mod tests {
             (&b"A=b c"[..], "b c"),
             (b"\xef\xbb\xbfA=b\r\n\x1a", "b"),
             (b"# caf\xe9\r; note\r\r  export\tA = b \r", "b"),
+            (b"\xff\xfeA\0=\0b\0", "b"),
             (b"A=", ""),
             (b"A=$b#c=\\d'", "$b#c=\\d'"),
             (b"A=' b\\' # note", " b\\"),
@@ -167,7 +165,7 @@ mod tests {
             (b"\nA='b\nB=c", 2, "is missing"),
             (b"A='b'c", 1, "after the closing"),
             (b"A=caf\xe9", 1, "UTF-8"),
-            (b"\xff\xfeA\0=\0", 1, "UTF-8"),
+            (b"A\0=\0", 1, "byte order mark"),
             ("A=“b”".as_bytes(), 1, "typographic"),
             (b"QCTL_FENCE=1", 1, "the cluster sets"),
         ] {

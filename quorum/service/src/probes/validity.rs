@@ -2,13 +2,7 @@
 //! expose.
 
 use serde::{Deserialize, Serialize};
-use time::{Date, Month};
-
-const INTEGER: u8 = 0x02;
-const UTC_TIME: u8 = 0x17;
-const GENERALIZED_TIME: u8 = 0x18;
-const SEQUENCE: u8 = 0x30;
-const VERSION: u8 = 0xa0;
+use x509_parser::time::ASN1Time;
 
 /// When a certificate is valid, in milliseconds since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -18,60 +12,19 @@ pub(crate) struct Validity {
 }
 
 impl Validity {
-    /// Returns `None` if the certificate is malformed.
-    pub(crate) fn from_der(mut der: &[u8]) -> Option<Self> {
-        let mut certificate = take(&mut der, SEQUENCE)?;
-        let mut fields = take(&mut certificate, SEQUENCE)?;
-        let _optional_version = take(&mut fields, VERSION);
-        let _serial = take(&mut fields, INTEGER)?;
-        let _algorithm = take(&mut fields, SEQUENCE)?;
-        let _issuer = take(&mut fields, SEQUENCE)?;
-        let mut period = take(&mut fields, SEQUENCE)?;
+    /// Returns `None` if the certificate is malformed. A time before 1970 counts as 0.
+    pub(crate) fn from_der(der: &[u8]) -> Option<Self> {
+        let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
+        let ms = |time: ASN1Time| u64::try_from(time.timestamp()).unwrap_or(0) * 1000;
         Some(Self {
-            from_ms: take_time(&mut period)?,
-            until_ms: take_time(&mut period)?,
+            from_ms: ms(certificate.validity().not_before),
+            until_ms: ms(certificate.validity().not_after),
         })
     }
 
     pub(crate) fn contains(self, wall_ms: u64) -> bool {
         (self.from_ms..=self.until_ms).contains(&wall_ms)
     }
-}
-
-/// Consumes the next element if it has this tag, and returns its content.
-fn take<'a>(input: &mut &'a [u8], tag: u8) -> Option<&'a [u8]> {
-    let (&first, mut rest) = input.strip_prefix(&[tag])?.split_first()?;
-    let mut length = usize::from(first);
-    if first >= 0x80 {
-        length = rest
-            .split_off(..length - 0x80)?
-            .iter()
-            .try_fold(0_usize, |sum, byte| {
-                Some(sum.checked_mul(256)? + usize::from(*byte))
-            })?;
-    }
-    let content = rest.split_off(..length)?;
-    *input = rest;
-    Some(content)
-}
-
-/// Consumes a time. One before 1970 counts as 0.
-fn take_time(input: &mut &[u8]) -> Option<u64> {
-    let text = take(input, UTC_TIME).or_else(|| take(input, GENERALIZED_TIME))?;
-    let pairs = text.strip_suffix(b"Z")?.chunks(2);
-    let pairs: Vec<u8> = pairs
-        .map(|pair| str::from_utf8(pair).ok()?.parse().ok())
-        .collect::<Option<_>>()?;
-    let (year, &[month, day, hour, minute, second]) = pairs.split_last_chunk()?;
-    let year = match *year {
-        [year @ ..50] => 2000 + i32::from(year),
-        [year] => 1900 + i32::from(year),
-        [century, year] => 100 * i32::from(century) + i32::from(year),
-        _ => return None,
-    };
-    let date = Date::from_calendar_date(year, Month::try_from(month).ok()?, day).ok()?;
-    let time = date.with_hms(hour, minute, second).ok()?.assume_utc();
-    Some(u64::try_from(time.unix_timestamp()).unwrap_or(0) * 1000)
 }
 
 #[cfg(test)]

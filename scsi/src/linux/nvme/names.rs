@@ -57,7 +57,7 @@ fn parse_descriptors(mut rest: &[u8]) -> Vec<String> {
     while let [kind, length @ 1..=u8::MAX, _, _, tail @ ..] = rest
         && let Some((id, next)) = tail.split_at_checked(usize::from(*length))
     {
-        let mut hex: String = id.iter().map(|byte| format!("{byte:02x}")).collect();
+        let mut hex = data_encoding::HEXLOWER.encode(id);
         match (*kind, *length) {
             (1, 8) | (2, 16) => names.push((*kind, format!("eui.{hex}"))),
             (3, 16) => {

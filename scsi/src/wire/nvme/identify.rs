@@ -114,10 +114,7 @@ impl IdentifyNamespace {
     /// Namespace data does not contain the UUID.
     #[must_use]
     pub fn wwid(&self) -> Option<String> {
-        let hex = |bytes: &[u8]| {
-            let digits = bytes.iter().map(|byte| format!("{byte:02x}"));
-            format!("eui.{}", digits.collect::<String>())
-        };
+        let hex = |bytes: &[u8]| format!("eui.{}", data_encoding::HEXLOWER.encode(bytes));
         if self.nguid != [0; 16] {
             return Some(hex(&self.nguid));
         }

@@ -8,6 +8,7 @@
 //! ```
 
 use super::{ISCSI_NAME_LENGTH_MAX, ISID_SEPARATOR, TransportId};
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use std::fmt;
 use std::str::FromStr;
 
@@ -50,7 +51,7 @@ pub(super) fn parse_iscsi_port(text: &str) -> Option<TransportId> {
 
 /// Bytes as lower-case hexadecimal digits.
 pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(bytes)
 }
 
 /// Parses exactly `N` bytes from upper-case or lower-case hexadecimal digits.
@@ -59,21 +60,7 @@ fn unhex<const N: usize>(digits: &str) -> Option<[u8; N]> {
 }
 
 fn unhex_to_vec(digits: &str) -> Option<Vec<u8>> {
-    let nibbles: Option<Vec<u8>> = digits
-        .chars()
-        .map(|digit| {
-            digit
-                .to_digit(16)
-                .and_then(|value| u8::try_from(value).ok())
-        })
-        .collect();
-    let nibbles = nibbles.filter(|nibbles| nibbles.len() % 2 == 0)?;
-    Some(
-        nibbles
-            .chunks(2)
-            .map(|pair| pair[0] << 4 | pair[1])
-            .collect(),
-    )
+    HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok()
 }
 
 impl fmt::Display for TransportId {

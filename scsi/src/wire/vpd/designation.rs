@@ -379,8 +379,7 @@ fn emit_designator(designator: &Designator) -> Vec<u8> {
 }
 
 fn hex_name(prefix: &str, bytes: &[u8]) -> String {
-    let digits = bytes.iter().map(|byte| format!("{byte:02x}"));
-    std::iter::once(prefix.to_owned()).chain(digits).collect()
+    format!("{prefix}{}", data_encoding::HEXLOWER.encode(bytes))
 }
 
 /// Formats the padded vendor and identifier, escaping unprintable bytes as Linux does.

@@ -260,9 +260,10 @@ fn write_entry(page: &mut dyn Write, disk: &Entry) -> io::Result<()> {
     if let Some(generic) = &disk.generic {
         write!(page, " {generic}")?;
     }
-    let size = identity
-        .size_bytes()
-        .map_or_else(|| "size unknown".to_owned(), view::format_bytes);
+    let size = identity.size_bytes().map_or_else(
+        || "size unknown".to_owned(),
+        |bytes| bytesize::ByteSize(bytes).to_string(),
+    );
     write!(page, "  {size}")?;
     if let Some(transport) = &identity.transport {
         write!(page, "  {transport}")?;

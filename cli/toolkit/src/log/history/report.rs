@@ -2,6 +2,7 @@
 
 use super::DecodedChange;
 use super::term::Term;
+use crate::common::clock::UTC_MILLISECONDS;
 use crate::common::output::Report;
 use crate::common::table::{Column, Table};
 use crate::disk::times::has_cluster_id;
@@ -15,7 +16,6 @@ use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use time::OffsetDateTime;
-use time::macros::format_description;
 
 /// The recent owners of a log, and a cluster's changes.
 #[derive(Serialize, JsonSchema)]
@@ -244,7 +244,5 @@ impl Report for Document {
 
 pub(super) fn format_time(wall_ms: u64) -> Option<String> {
     let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(wall_ms) * 1_000_000).ok()?;
-    let format =
-        format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
-    time.format(format).ok()
+    time.format(UTC_MILLISECONDS).ok()
 }

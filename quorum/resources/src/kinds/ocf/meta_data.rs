@@ -82,21 +82,30 @@ fn child_text_as_line(node: Node<'_, '_>, name: &str) -> String {
     text.split_whitespace().collect::<Vec<&str>>().join(" ")
 }
 
-/// Parses a duration in Pacemaker's syntax: `20`, `20s`, `500ms`, `10min`, `1h`.
-pub(super) fn parse_duration(text: &str) -> Option<Duration> {
-    let text = text.trim();
-    let end = text.find(|c: char| !c.is_ascii_digit());
-    let (digits, unit) = text.split_at(end.unwrap_or(text.len()));
-    let number: u32 = digits.parse().ok()?;
-    let unit = match unit.trim() {
-        "" | "s" | "sec" => Duration::from_secs(1),
-        "ms" | "msec" => Duration::from_millis(1),
-        "us" | "usec" => Duration::from_micros(1),
-        "m" | "min" => Duration::from_mins(1),
-        "h" | "hr" => Duration::from_hours(1),
-        _ => return None,
-    };
-    Some(unit * number)
+/// Parses a duration in Pacemaker's syntax: `20`, `20s`, `500ms`, `10min`, `1h` or `PT1M30S`.
+#[must_use]
+pub fn parse_duration(text: &str) -> Option<Duration> {
+    let text = text.trim().to_ascii_lowercase();
+    let is_iso = text.starts_with("pt");
+    let (mut rest, mut sum) = (text.trim_start_matches("pt"), Duration::ZERO);
+    loop {
+        let (number, after) = rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count());
+        let letters = after.bytes().take_while(|byte| !byte.is_ascii_digit());
+        let (unit, after) = after.split_at(letters.count());
+        let unit = match unit.trim() {
+            "us" | "usec" => Duration::from_micros(1),
+            "ms" | "msec" => Duration::from_millis(1),
+            "" | "s" | "sec" => Duration::from_secs(1),
+            "m" | "min" => Duration::from_mins(1),
+            "h" | "hr" => Duration::from_hours(1),
+            _ => return None,
+        };
+        sum = sum.checked_add(unit * number.parse::<u32>().ok()?)?;
+        if after.is_empty() {
+            return Some(sum);
+        }
+        rest = is_iso.then_some(after)?;
+    }
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@
 mod agent;
 mod declaration;
 pub(super) mod external;
-mod meta_data;
+pub(super) mod meta_data;
 mod redis;
 mod rehearsal;
 mod standby;

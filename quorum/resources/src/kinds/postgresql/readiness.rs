@@ -140,8 +140,7 @@ fn next_database(catalog: &mut Session, after: u32) -> Result<Option<(u32, Vec<u
     );
     let parse = |row: &str| {
         let (oid, hex) = row.split_once('|')?;
-        let byte = |at: usize| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
-        let name: Option<Vec<u8>> = (0..hex.len()).step_by(2).map(byte).collect();
+        let name = data_encoding::HEXLOWER.decode(hex.as_bytes()).ok();
         oid.parse::<u32>().ok().zip(name)
     };
     let malformed = || Trouble("malformed response from PostgreSQL".into());

@@ -62,7 +62,6 @@ impl Configuration {
             });
             return Err(errors);
         }
-        let text = text.trim_start_matches('\u{feff}');
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
         if let Some(at) = text.find(HIDDEN) {
             let why = "this export lacks values that only root sees; export again with sudo";

@@ -4,6 +4,7 @@
 use super::{CLUSTER, Configuration, Object, SECTIONS, keys_of};
 use quorum_core::database::Value;
 use std::fmt::{self, Display, Formatter, Write};
+use toml_writer::{ToTomlValue, TomlKeyBuilder, TomlStringBuilder, TomlWrite};
 
 impl Display for Configuration {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -79,11 +80,9 @@ struct Name<'a>(&'a str);
 
 impl Display for Name<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let is_bare = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
-        if self.0.bytes().all(is_bare) {
-            f.write_str(self.0)
-        } else {
-            Text(self.0).fmt(f)
+        match TomlKeyBuilder::new(self.0).as_unquoted() {
+            Some(bare) => f.key(bare),
+            None => Text(self.0).fmt(f),
         }
     }
 }
@@ -93,28 +92,14 @@ struct Text<'a>(&'a str);
 
 impl Display for Text<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        // Escape replacement characters, which the parser treats as a sign of a wrong encoding.
-        let is_odd = |c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER;
-        let text = self.0;
-        if !text.contains(is_odd) {
-            if !text.contains(['"', '\\']) {
-                return write!(f, "\"{text}\"");
-            }
-            if !text.contains('\'') {
-                return write!(f, "'{text}'");
-            }
+        let text = TomlStringBuilder::new(self.0);
+        // The reader takes a plain replacement character for a sign of a wrong encoding.
+        if self.0.contains(char::REPLACEMENT_CHARACTER) {
+            let quoted = text.as_basic().to_toml_value();
+            return f.write_str(&quoted.replace(char::REPLACEMENT_CHARACTER, "\\uFFFD"));
         }
-        f.write_char('"')?;
-        for c in text.chars() {
-            match c {
-                '"' | '\\' => write!(f, "\\{c}")?,
-                '\n' => f.write_str("\\n")?,
-                '\t' => f.write_str("\\t")?,
-                c if is_odd(c) => write!(f, "\\u{:04X}", u32::from(c))?,
-                c => f.write_char(c)?,
-            }
-        }
-        f.write_char('"')
+        let plain = text.as_basic_pretty().or_else(|| text.as_literal());
+        f.value(plain.unwrap_or_else(|| text.as_basic()))
     }
 }
 

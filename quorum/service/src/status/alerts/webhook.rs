@@ -102,7 +102,8 @@ pub(super) fn read_url(file: &str) -> Result<String, String> {
     }
     let bytes = files::read(Path::new(file), FILE_BYTES_MAX);
     let bytes = bytes.map_err(|why| format!("{file}: {why}"))?;
-    let text = String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned();
+    let text = scsi::text::decode(&bytes.unwrap_or_default());
+    let text = text.map_err(|why| format!("{file}: {why}; save it as UTF-8"))?;
     let url = parse_single_url(&text).map(str::to_owned);
     url.ok_or_else(|| format!("{file} must contain one URL that begins with https:// or http://"))
 }
@@ -113,7 +114,7 @@ pub(super) fn is_world_readable(file: &str) -> bool {
 }
 
 fn parse_single_url(text: &str) -> Option<&str> {
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let lines = text.lines().map(str::trim);
     let mut lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
     let url = lines.next()?.trim_matches(['"', '\'']);
     let is_web = url.starts_with("https://") || url.starts_with("http://");
@@ -126,11 +127,11 @@ mod tests {
     use super::parse_single_url;
 
     #[test]
-    fn url_file_may_have_a_bom_comments_and_quotes_but_only_one_url() {
+    fn url_file_may_have_comments_and_quotes_but_only_one_url() {
         let url = "https://chat.example/hooks/x";
         for saved in [
             format!("{url}\n"),
-            format!("\u{feff}# the ops room\r\n  \"{url}\" \r\n\r\n"),
+            format!("# the ops room\r\n  \"{url}\" \r\n\r\n"),
         ] {
             assert_eq!(parse_single_url(&saved), Some(url));
         }
