@@ -106,7 +106,7 @@ const REGRESSION_SEEDS: &[(u64, &str)] = &[
     ),
     (
         24_180_206_906_272,
-        "the checker demanded that a lapsed term resume although its only witness was down",
+        "the checker demanded that a lapsed term resume although its only guarantor was down",
     ),
     (
         160_017_958_696_130,

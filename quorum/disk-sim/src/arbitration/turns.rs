@@ -25,7 +25,7 @@ turns! {
     CannotRegister => "old writes or a shared nexus forbid a REGISTER",
     Lapsed => "pause: the term lapses",
     Resumed => "pause: the term resumes",
-    ResumedByWitness => "pause: the term resumes on a witness",
+    ResumedByGuarantor => "pause: the term resumes on a guarantor",
     LapseDeposed => "pause: the lapsed owner is deposed",
     LapseEnded => "pause: the lapsed owner gives up",
     ProtectionOff => "pause: the protection is off",

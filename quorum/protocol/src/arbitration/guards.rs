@@ -161,7 +161,7 @@ crate::guards! {
     /// A term with an unanswered REGISTER can lapse again once another path can vouch for its key.
     ProtectionReturns,
     /// Such a term resumes only if that path still has the key after the clean round.
-    WitnessHasTheKey,
+    GuarantorHasTheKey,
     /// A term ends with its proof if a REGISTER that could restore its key is unanswered.
     KeyCannotReturn,
     /// A lapsed term ends if its key or its reservation is gone, even after a power loss.

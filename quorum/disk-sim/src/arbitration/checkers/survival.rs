@@ -24,7 +24,7 @@ pub(crate) struct Promise {
     pub(crate) due: Instant,
     /// Whether the documented limit of `--freeze-for` applies: no path may be able to show that the
     /// owner's key has never left the disk.
-    pub(crate) may_lack_witness: bool,
+    pub(crate) may_lack_guarantor: bool,
     /// The pause, for the report.
     pub(crate) pause: String,
 }

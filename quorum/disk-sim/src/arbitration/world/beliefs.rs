@@ -244,7 +244,8 @@ impl World {
                 .live_owner
                 .check_loss_is_excused(now, number, &how);
             let has_expired = matches!(stopped, Stopped::SelfStop { .. });
-            if found.is_err() && has_expired && !protected && self.waits_for_silent_witness(index) {
+            if found.is_err() && has_expired && !protected && self.waits_for_silent_guarantor(index)
+            {
                 return self.counts.count_excuse(Excuse::UnansweredRegister);
             }
             if found.is_ok() {

@@ -38,7 +38,7 @@ impl World {
             is_lapsed,
         ) {
             (false, true) => Some(Turn::Lapsed),
-            (true, false) if is_in_doubt => Some(Turn::ResumedByWitness),
+            (true, false) if is_in_doubt => Some(Turn::ResumedByGuarantor),
             (true, false) => Some(Turn::Resumed),
             (false, false) | (true, true) => None,
         };

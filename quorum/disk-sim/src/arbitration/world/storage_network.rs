@@ -96,8 +96,8 @@ impl World {
             self.survival.promise(Promise {
                 service,
                 due: self.now + after,
-                may_lack_witness: span > self.longest_plain_pause(index)
-                    && self.may_lack_witness(index),
+                may_lack_guarantor: span > self.longest_plain_pause(index)
+                    && self.may_lack_guarantor(index),
                 pause: format!("a pause of {span:?} ({symptom:?})"),
             });
             self.schedule(after, Step::PromiseDue);
@@ -125,7 +125,7 @@ impl World {
             return;
         };
         let found = promise.check(self.running_service());
-        if found.is_err() && promise.may_lack_witness {
+        if found.is_err() && promise.may_lack_guarantor {
             return self.counts.count_excuse(Excuse::UnansweredRegister);
         }
         self.counts.pauses_survived += u64::from(found.is_ok());
@@ -140,7 +140,7 @@ impl World {
             return;
         };
         let node = &self.nodes[index];
-        if node.program.freeze_for.is_none() || self.may_lack_witness(index) {
+        if node.program.freeze_for.is_none() || self.may_lack_guarantor(index) {
             return;
         }
         let number = node.number;
@@ -154,7 +154,7 @@ impl World {
 
     /// Returns whether, by what the world has seen, no path can show that the owner's key has never
     /// left the disk. This does not ask the machine, whose answer is what is being checked.
-    fn may_lack_witness(&self, index: usize) -> bool {
+    fn may_lack_guarantor(&self, index: usize) -> bool {
         let node = &self.nodes[index];
         let is_in_doubt = |path: usize| self.is_register_in_doubt(index, path);
         let paths = 0..node.nexuses.len();
@@ -167,11 +167,11 @@ impl World {
     }
 
     /// Returns whether the node's term has lapsed, and only a path that is down could resume it.
-    pub(super) fn waits_for_silent_witness(&self, index: usize) -> bool {
+    pub(super) fn waits_for_silent_guarantor(&self, index: usize) -> bool {
         let node = &self.nodes[index];
-        let (doubtful, witnesses): (Vec<_>, Vec<_>) =
+        let (doubtful, guarantors): (Vec<_>, Vec<_>) =
             (0..node.nexuses.len()).partition(|path| self.is_register_in_doubt(index, *path));
-        let are_silent = witnesses
+        let are_silent = guarantors
             .iter()
             .all(|path| !node.links[*path].works(self.now));
         node.lapse.is_lapsed && !doubtful.is_empty() && are_silent

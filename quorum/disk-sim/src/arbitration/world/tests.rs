@@ -79,7 +79,7 @@ fn each_guard_is_needed() {
             Guard::DiskStaysClosed => clean_stop_admits_no_old_write,
             Guard::TransitionIsRepeated | Guard::LastRoundIsRepeated => short_pause_stops_nothing,
             Guard::ProtectionReturns => term_that_began_with_a_silent_path_outlasts_a_pause,
-            Guard::KeyCannotReturn | Guard::WitnessHasTheKey => late_join_thaws_nothing,
+            Guard::KeyCannotReturn | Guard::GuarantorHasTheKey => late_join_thaws_nothing,
             Guard::LapsedTermRetakesNothing => open_disk_ends_the_command,
             Guard::SessionHasTheKey => lost_session_on_tgt_ends_the_command,
             Guard::ChallengerDefers => late_owner_keeps_the_disk,
@@ -164,7 +164,7 @@ fn term_that_began_with_a_silent_path_outlasts_a_pause(guards: Guards) -> bool {
 }
 
 #[test]
-fn term_whose_witness_is_silent_says_so_and_does_not_stay_frozen() {
+fn term_whose_guarantor_is_silent_says_so_and_does_not_stay_frozen() {
     let mut world = idle_world(Disk::standard(), 2, Some(FREEZE_LIMIT), Guards::ALL_ON);
     world.break_link(1, 1, Breakage::Silent, ms(4000));
     start(&mut world, 1);

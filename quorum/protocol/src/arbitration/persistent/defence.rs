@@ -115,7 +115,7 @@ struct Round {
     crowded: bool,
     /// The send time of the read that found the registrations in `sweep`.
     found_at: Instant,
-    /// The send time of a clean read that counts once a witness has confirmed the key.
+    /// The send time of a clean read that counts once a guarantor has confirmed the key.
     clean_at: Option<Instant>,
 }
 
@@ -282,7 +282,7 @@ impl Persistent {
 
     /// Reads the state on every free path, superseding the round's earlier reads.
     fn read_on_all_paths(&mut self) {
-        let witnesses = self.required_witnesses();
+        let guarantors = self.required_guarantors();
         let Phase::Owning(owning) = &mut self.phase else {
             return;
         };
@@ -290,8 +290,8 @@ impl Persistent {
             return;
         };
         let mut paths = self.paths.paths_for_defence(owning.key);
-        // No other path can end the lapse, so a witness is asked even if it is suspect.
-        paths.extend(witnesses.into_iter().flatten());
+        // No other path can end the lapse, so a guarantor is asked even if it is suspect.
+        paths.extend(guarantors.into_iter().flatten());
         // A challenger that changes its key causes conflicts, which may have made every path
         // suspect except one that hangs.
         if paths.iter().all(|path| self.dispatch.is_busy(*path)) {
@@ -348,9 +348,9 @@ impl Persistent {
         if matches!(&self.phase, Phase::Owning(owning) if owning.fence.awaited == Some(id)) {
             self.on_fence_response(path, verb, &answer);
         } else {
-            // A fence would remove the key from the witnesses. A lapsed term writes nothing anyway.
+            // A fence would remove the guarantors' key. A lapsed term writes nothing anyway.
             if let Answer::Done(Reply::State(state)) = &answer
-                && self.required_witnesses().is_none()
+                && self.required_guarantors().is_none()
             {
                 self.fence_lost_writes(path, state);
             }
@@ -442,7 +442,7 @@ impl Persistent {
             return;
         }
         let must_test_key = self.must_test_key();
-        let witnesses = self.required_witnesses();
+        let guarantors = self.required_guarantors();
         let verdict = self.evaluate_with_canary(state, key, kind);
         let Phase::Owning(owning) = &mut self.phase else {
             return;
@@ -461,11 +461,11 @@ impl Persistent {
             return;
         }
         match verdict {
-            // Each witness reads the state for itself.
+            // Each guarantor reads the state for itself.
             Verdict::Alone | Verdict::Others(_)
-                if witnesses.as_ref().is_some_and(|all| !all.contains(&path)) =>
+                if guarantors.as_ref().is_some_and(|all| !all.contains(&path)) =>
             {
-                self.wait_for_witness();
+                self.wait_for_guarantor();
             }
             Verdict::Alone | Verdict::Others(_) if must_test_key => {
                 if !changing && !self.dispatch.is_busy(path) {
@@ -473,7 +473,7 @@ impl Persistent {
                 }
             }
             // A late REGISTER and a late PREEMPT may have restored this state after the first test.
-            Verdict::Alone if witnesses.is_some() => {
+            Verdict::Alone if guarantors.is_some() => {
                 if !changing && !self.dispatch.is_busy(path) {
                     round.clean_at = Some(sent_at);
                     self.send_change(path, self.reregister_verb(key));

@@ -13,7 +13,7 @@
 //! * A lapsed term joins no path and retakes nothing. Its only REGISTER replaces its key with
 //!   itself, which fails on a nexus that lacks the key.
 //! * If an earlier REGISTER may still put the key back, the term lapses only if it has a
-//!   [witness](super::returning_key), and resumes only if that has the key after the clean round.
+//!   [guarantor](super::returning_key), and resumes only if that has the key after the clean round.
 //! * A challenger's deferral only lengthens its wait, so safety does not depend on it.
 
 use super::returning_key::ReturningKey;
@@ -36,10 +36,10 @@ pub(super) struct Pauses {
     is_key_accepted: bool,
     /// The paths that have shown the opposite.
     unregistered: BTreeSet<PathId>,
-    /// When the disk first answered, in this lapse, on a path that is no witness.
-    witness_awaited_since: Option<Instant>,
-    /// Whether no witness was responding at the last clean round.
-    are_witnesses_silent: bool,
+    /// When the disk first answered, in this lapse, on a path that is no guarantor.
+    guarantor_awaited_since: Option<Instant>,
+    /// Whether no guarantor was responding at the last clean round.
+    are_guarantors_silent: bool,
     /// When any path last responded.
     responded_at: Option<Instant>,
     /// The paths that have failed a command since then.
@@ -55,8 +55,8 @@ pub(super) struct Pauses {
 impl Pauses {
     pub(super) fn normalize(&mut self, now: Instant) {
         self.responded_at = self.responded_at.map(|at| normalize_instant(at, now));
-        self.witness_awaited_since =
-            (self.witness_awaited_since).map(|at| normalize_instant(at, now));
+        self.guarantor_awaited_since =
+            (self.guarantor_awaited_since).map(|at| normalize_instant(at, now));
         self.resumed_at = self.resumed_at.map(|at| normalize_instant(at, now));
     }
 }
@@ -117,25 +117,25 @@ impl Persistent {
     pub(crate) fn can_outlast_pause(&self) -> bool {
         self.pauses
             .as_ref()
-            .is_some_and(|it| !it.are_witnesses_silent)
+            .is_some_and(|it| !it.are_guarantors_silent)
             && self.key.is_none_or(|key| self.can_trust_key(key, None))
     }
 
     fn can_trust_key(&self, key: Key, joining: Option<PathId>) -> bool {
-        self.returning_paths(key, joining).is_empty() || !self.witnesses(key, joining).is_empty()
+        self.returning_paths(key, joining).is_empty() || !self.guarantors(key, joining).is_empty()
     }
 
     /// Returns the only paths that can resume a lapsed term, or `None` if any path can.
-    pub(super) fn required_witnesses(&self) -> Option<Vec<PathId>> {
+    pub(super) fn required_guarantors(&self) -> Option<Vec<PathId>> {
         let Phase::Owning(owning) = &self.phase else {
             return None;
         };
         let (key, joining) = (owning.key, owning.joining_path());
         let is_required = self.is_lapsed()
             && self.stands(Guard::KeyCannotReturn)
-            && self.stands(Guard::WitnessHasTheKey)
+            && self.stands(Guard::GuarantorHasTheKey)
             && !self.returning_paths(key, joining).is_empty();
-        is_required.then(|| self.witnesses(key, joining))
+        is_required.then(|| self.guarantors(key, joining))
     }
 
     /// Returns whether a disk without a holder ends the term. A rival may have taken the disk, run
@@ -153,7 +153,7 @@ impl Persistent {
 
     /// Records the result of that test, and returns whether every path that counts has lost the key.
     pub(super) fn record_key_test(&mut self, path: PathId, key: Key, is_accepted: bool) -> bool {
-        let witnesses = self.required_witnesses();
+        let guarantors = self.required_guarantors();
         let Some(pauses) = &mut self.pauses else {
             return false;
         };
@@ -162,18 +162,19 @@ impl Persistent {
             return false;
         }
         pauses.unregistered.insert(path);
-        let paths = witnesses.unwrap_or_else(|| self.paths.registered_with(key));
+        let paths = guarantors.unwrap_or_else(|| self.paths.registered_with(key));
         paths.iter().all(|path| pauses.unregistered.contains(path))
     }
 
-    /// Ends the term if the disk has been back for as long as challengers defer, but on no witness.
+    /// Ends the term if the disk has been back for as long as challengers defer, but on no
+    /// guarantor.
     /// A new term is then the quickest way back to the service.
-    pub(super) fn wait_for_witness(&mut self) {
+    pub(super) fn wait_for_guarantor(&mut self) {
         let now = self.dispatch.now;
         let Some(pauses) = &mut self.pauses else {
             return;
         };
-        if now >= *pauses.witness_awaited_since.get_or_insert(now) + DEFERRAL {
+        if now >= *pauses.guarantor_awaited_since.get_or_insert(now) + DEFERRAL {
             self.end_term(now);
         }
     }
@@ -182,12 +183,12 @@ impl Persistent {
     pub(super) fn end_lapse(&mut self, key: Key) {
         let is_silent = |path: &PathId| self.paths.is_unresponsive(*path);
         let are_silent = !self.returning_paths(key, None).is_empty()
-            && self.witnesses(key, None).iter().all(is_silent);
+            && self.guarantors(key, None).iter().all(is_silent);
         if let Some(pauses) = &mut self.pauses {
             pauses.is_key_accepted = false;
             pauses.unregistered.clear();
-            pauses.witness_awaited_since = None;
-            pauses.are_witnesses_silent = are_silent;
+            pauses.guarantor_awaited_since = None;
+            pauses.are_guarantors_silent = are_silent;
         }
     }
 

@@ -5,9 +5,9 @@
 //! Nothing shows that such a command is gone for good, not even later answers on its path.
 //!
 //! But it can reach only its own nexus, whereas a rival removes the key from all of them. So any
-//! other path is a *witness*: if it still has the key, the key has never left.
+//! other path is a *guarantor*: if it still has the key, the key has never left.
 //!
-//! Invariant: a path is a witness only if the disk has listed its registration separately from
+//! Invariant: a path is a guarantor only if the disk has listed its registration separately from
 //! those of all paths on which the key may return. Some disks keep one for several paths.
 
 use super::verdict::count_registrations;
@@ -79,7 +79,7 @@ impl Persistent {
     }
 
     /// Returns the paths whose registration shows that the key has never left the disk.
-    pub(super) fn witnesses(&self, key: Key, joining: Option<PathId>) -> Vec<PathId> {
+    pub(super) fn guarantors(&self, key: Key, joining: Option<PathId>) -> Vec<PathId> {
         let returning = self.returning_paths(key, joining);
         let mut paths = self.paths.registered_with(key);
         if returning.is_empty() || !self.stands(Guard::KeyCannotReturn) {
