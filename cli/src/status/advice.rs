@@ -120,7 +120,8 @@ pub(super) fn next_steps(
     }
     // A hold of the cluster shows every group as held, and only `cluster unhold` ends it.
     if status.hold.is_none() {
-        steps.extend(names_to_unhold(&status.groups).into_iter().map(|name| {
+        let held = names_to_unhold(&status.groups, findings).into_iter();
+        steps.extend(held.take(GROUPS_MAX).map(|name| {
             format!("qctl group unhold {name}   (lets the cluster manage the group again)")
         }));
     }
@@ -157,6 +158,15 @@ pub(super) fn next_steps(
         steps.push(format!(
             "qctl why {name}   (shows why no other node can run it)"
         ));
+    }
+    if findings.first(Kind::NoWitness).is_some() {
+        steps.push("qctl cluster invite --witness   (prints a token for a third machine)".into());
+        steps.push(
+            "qctl cluster set accept_no_witness=yes   (confirms that it needs no failover)".into(),
+        );
+    }
+    if findings.first(Kind::TakeoverUnproven).is_some() {
+        steps.push("qctl cluster check   (rehearses a takeover now)".to_owned());
     }
     steps.extend(unstable_owner_step(status, findings));
     steps.extend(network_advice::steps(findings));
@@ -195,9 +205,9 @@ pub(crate) fn shut_out_step(status: &Status, condition: &Condition) -> Option<St
     })
 }
 
-/// Returns the held groups that are down. If all instances are held, their parent stands for them,
-/// because a parent's hold cannot be ended for a single instance.
-fn names_to_unhold(groups: &[Group]) -> BTreeSet<&str> {
+/// Returns the groups whose hold keeps them from running or failing over. If all instances are
+/// held, their parent stands for them, because its hold cannot be ended for a single instance.
+fn names_to_unhold<'a>(groups: &'a [Group], findings: &Findings<'_>) -> BTreeSet<&'a str> {
     let managed: BTreeSet<&str> = groups
         .iter()
         .filter(|group| !group.held)
@@ -205,7 +215,8 @@ fn names_to_unhold(groups: &[Group]) -> BTreeSet<&str> {
         .collect();
     groups
         .iter()
-        .filter(|group| group.wanted && group.held && group.state != "online")
+        .filter(|group| group.wanted && group.held)
+        .filter(|group| group.state != "online" || has_reason(findings, &group.name, "held"))
         .map(|group| {
             let parent = configured_name(&group.name);
             if managed.contains(parent) {
@@ -217,8 +228,10 @@ fn names_to_unhold(groups: &[Group]) -> BTreeSet<&str> {
         .collect()
 }
 
-fn has_reason(findings: &Findings<'_>, node: &str, reason: &str) -> bool {
-    findings.with_reason(reason).any(|one| one.subject == node)
+fn has_reason(findings: &Findings<'_>, subject: &str, reason: &str) -> bool {
+    findings
+        .with_reason(reason)
+        .any(|one| one.subject == subject)
 }
 
 fn offline_node_step(findings: &Findings<'_>, roll: Option<&RollStatus>, name: &str) -> String {

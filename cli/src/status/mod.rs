@@ -89,9 +89,9 @@ impl Args {
             return nagios::report(&mut context.output, Err(failure));
         }
         if self.nagios {
-            return nagios::report(&mut context.output, health::fetch(&self.host));
+            return nagios::report(&mut context.output, health::fetch_verdict(&self.host));
         }
-        let mut reply = health::fetch(&self.host)?;
+        let mut reply = health::fetch_verdict(&self.host)?;
         let (mut failed, mut printed) = (Vec::new(), CapturedOutput::default());
         loop {
             let status = &reply;

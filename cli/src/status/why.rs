@@ -73,7 +73,7 @@ pub(crate) struct Args {
 impl Args {
     /// Prints the explanation.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let status = super::health::fetch(&self.host)?;
+        let status = super::health::fetch_verdict(&self.host)?;
         let (findings, roll, parents) = (Findings(&status), &status.roll, &status.parents);
         let mut fencing = status.fencing.clone();
         let events = self.host.stream_replies(&GetEvents::default())?;

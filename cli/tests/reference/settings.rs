@@ -45,6 +45,11 @@ const KEY_DESCRIPTIONS: &[(&str, &str, &str)] = &[
         "`false`",
     ),
     (
+        "cluster/accept_no_witness",
+        "whether the cluster is healthy with [two nodes and no witness](../operate/witness.md#two-nodes-and-no-witness)",
+        "`false`",
+    ),
+    (
         "cluster/tolerate_s",
         "how long groups [wait for a silent node](../operate/restarts.md#tolerating-a-silent-node)",
         "0",

@@ -71,6 +71,7 @@ mod topology;
 mod troubleshooting;
 mod twins;
 mod upgrading;
+mod verdict;
 mod virtual_server;
 mod watchdog;
 mod watching;

@@ -6,6 +6,7 @@ mod coordination;
 mod copy_contents;
 mod dependencies;
 mod evidence;
+mod fault_timer;
 mod history;
 mod limits;
 mod locations;

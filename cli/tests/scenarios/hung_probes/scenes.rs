@@ -35,6 +35,7 @@ pub(super) fn create(probe: Probe) -> Option<(World, Hang)> {
             ];
             (single(&lines), on_a("references"))
         }
+        Probe::PacketSize => (World::cluster(&["a", "b"]), on_a("packet-size")),
         Probe::QuorumDisk => (
             World::cluster(&["a", "b"]),
             Hang::Thread("b", "quorum-disk"),

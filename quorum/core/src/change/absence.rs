@@ -1,4 +1,4 @@
-//! Checks the settings `promise_s` and `accept_no_barrier` of the cluster and `disk` of a node.
+//! Checks the cluster's settings about its quorum disks, and the setting `disk` of a node.
 
 use super::code;
 use super::validator::{Validated, Validator, refuse};
@@ -12,6 +12,11 @@ impl Validator<'_> {
             after
                 .cluster
                 .require_level(Level::SEVEN, "accept_no_barrier")?;
+        }
+        if after.cluster.accepts_no_witness && !before.cluster.accepts_no_witness {
+            after
+                .cluster
+                .require_level(Level::SEVEN, "accept_no_witness")?;
         }
         for node in after.nodes.values().filter(|node| !node.has_disk) {
             let name = &node.name;

@@ -105,6 +105,8 @@ kinds! {
     "networks" {
         NetworkLost "network-lost" Takeover Degraded
             "Every node has its addresses and links, and reaches the others on each network."
+        PacketsDropped "packets-dropped" Takeover Degraded
+            "The largest packets that a node's routes allow reach the other nodes."
         ReferenceLost "reference-lost" Running Degraded
             "Every member reaches a reference of each network that has one."
     }
@@ -121,6 +123,10 @@ kinds! {
             "Nothing keeps a node from taking the quorum disk."
         TakeoverFails "takeover-fails" Takeover Degraded
             "Every rehearsal of a takeover of a quorum disk succeeds."
+        TakeoverUnproven "takeover-unproven" Takeover Degraded
+            "Every member has rehearsed a takeover since it joined the present owner."
+        NoWitness "no-witness" Takeover Degraded
+            "The quorum survives the loss of any one node, unless the opposite is accepted."
         OwnerUnstable "owner-unstable" Running Degraded
             "The owner's terms do not keep ending."
         SharedInitiator "shared-initiator" Takeover Degraded

@@ -4,10 +4,12 @@
 //! The service adds the details and the sentences.
 
 mod evidence;
+mod fault_timer;
 mod kinds;
 mod probes;
 
 pub use evidence::{EvidenceId, EvidenceTable, ProbeInstance};
+pub use fault_timer::{FaultTimer, RECOVERY_TIME};
 pub use kinds::{Declaration, Kind, Need};
 pub use probes::{Expiry, Probe, ProbeDeclaration};
 
@@ -65,6 +67,12 @@ pub enum Truth {
     Unknown,
     /// The fault is present.
     True,
+}
+
+impl From<bool> for Truth {
+    fn from(is_present: bool) -> Self {
+        if is_present { Self::True } else { Self::False }
+    }
 }
 
 impl Truth {

@@ -64,6 +64,7 @@ probes! {
     Certificate "certificate" Certificate 30 Unknown "the HTTPS certificate and listeners"
     Interfaces "interfaces" PrerequisiteMissing 30 TriedLast "the host's links and addresses"
     References "references" ReferenceLost 30 TriedLast "the networks' references"
+    PacketSize "packet-size" PacketsDropped 30 Unknown "the large packets to other nodes"
     QuorumDisk "quorum-disk" ConnectionMissing 60 Unknown "the takeover of a quorum disk"
     QuorumPaths "quorum-paths" QuorumDiskPath 10 Unknown "the paths to a quorum disk"
     DataPaths "data-paths" DataDiskUnreachable 20 TriedLast "the paths to the data disks"

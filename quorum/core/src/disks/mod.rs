@@ -23,4 +23,4 @@ pub mod selection;
 mod standby;
 pub use faults::{LogFault, WriteFailure, WriteFailureStage};
 pub use manager::restoration::{damage_in, restore};
-pub use standby::{Doubt, lacks_change_time};
+pub use standby::{Doubt, lacks_change_time, proves_takeover, unproven_members};

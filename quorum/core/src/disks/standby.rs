@@ -5,6 +5,7 @@
 //! | some paths fail | the member | a condition |
 //! | a takeover of the disk would fail | the member | also a gap, so no forecast or hand-over counts on that member for the disk |
 //! | reservation changes time out | the owner | a condition, and none counts on any member for the disk |
+//! | none yet | every node, for that member | an unknown condition |
 //!
 //! No finding stops a group, or keeps a node from contending.
 
@@ -12,7 +13,9 @@ use crate::Instant;
 use crate::arbitration::rehearsal::{
     Cause, ChangeEvidence, Failure, Outcome, Reason, Rehearsal, Step,
 };
-use crate::node::Findings;
+use crate::level::Level;
+use crate::membership::Role;
+use crate::node::{Findings, Node};
 use crate::placement::Gap;
 
 /// What is wrong with the takeover of one disk.
@@ -68,6 +71,46 @@ impl Doubt {
             findings.failed_rehearsals.insert(wwid.to_owned());
         }
     }
+}
+
+/// Returns whether the last pass of a member's rehearsal shows that its takeover would work. Every
+/// path must have passed: a command that is stuck on one since the boot keeps the node from
+/// contending.
+#[must_use]
+pub fn proves_takeover(rehearsal: &Rehearsal, now: Instant) -> bool {
+    rehearsal.due_at().is_none_or(|due| due > now)
+        && !rehearsal.is_confirming()
+        && rehearsal.failures(now).is_empty()
+}
+
+/// Returns the members that have not yet rehearsed the takeover of every voting disk under the
+/// present owner. Below level 7, a member may be unable to say so.
+#[must_use]
+pub fn unproven_members(node: &Node, now: Instant) -> Vec<String> {
+    let (views, seen) = (node.views(), node.node_facts(now));
+    let has_owner = matches!(node.role(now), Role::Owner { .. } | Role::Member { .. });
+    let owner = views.nodes.get(&seen.owner);
+    let Some(owner) = owner.filter(|_| has_owner && views.cluster.has_level(Level::SEVEN)) else {
+        return Vec::new();
+    };
+    let voters: Vec<&String> = match &views.cluster.disks {
+        Some(set) => set.voters().map(|disk| &disk.wwid).collect(),
+        None => views.cluster.disk.iter().collect(),
+    };
+    let members = seen.nodes.iter().filter(|(_, facts)| facts.member);
+    let unproven = members.filter_map(|(name, facts)| {
+        let member = views.nodes.get(name)?;
+        let report = node.reports().get(&member.number);
+        let is_proven = report
+            .filter(|report| Some(report.incarnation) == facts.incarnation)
+            .and_then(|report| report.findings.rehearsed.as_ref())
+            .is_some_and(|found| {
+                found.owner == owner.number && voters.iter().all(|disk| found.disks.contains(*disk))
+            });
+        let stands_by = member.has_disk && !member.evicted && member.number != owner.number;
+        (stands_by && !is_proven).then(|| name.clone())
+    });
+    unproven.collect()
 }
 
 /// Returns whether an owner should have timed a reservation change, but has no recent result.

@@ -80,7 +80,7 @@ pub use profile::{
     ProfileChanges, Progress as ProfileProgress, Stage as ProfileStage,
     expiry_wait as profile_expiry_wait,
 };
-pub use report::{AgentReplies, Endpoint, Findings, Interface, NOT_SERVED, NodeReport};
+pub use report::{AgentReplies, Endpoint, Findings, Interface, NOT_SERVED, NodeReport, Rehearsed};
 pub use requester::{PartReply, ServicePart};
 pub use requests::{ClientRequests, Delivery, QUEUE_TIME_MAX, ServiceRequests};
 pub use snapshot::NodeSnapshot;

@@ -82,6 +82,20 @@ pub struct Findings {
     /// since 1970.
     #[cbor(n(8), default)]
     pub timer_runs: BTreeMap<(String, String), u32>,
+    /// What the node has proved as a member.
+    #[n(9)]
+    pub rehearsed: Option<Rehearsed>,
+}
+
+/// The takeovers that a member has rehearsed with success since it joined an owner.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
+pub struct Rehearsed {
+    /// The owner. Under another one, the member may share its nexus or have lost its path.
+    #[n(0)]
+    pub owner: NodeNumber,
+    /// The quorum disks, by world-wide name.
+    #[n(1)]
+    pub disks: BTreeSet<String>,
 }
 
 /// What a node has learned from the agents of resources that it does not run.

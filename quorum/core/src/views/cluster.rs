@@ -30,6 +30,8 @@ pub struct Cluster {
     pub no_aptpl_disks: Vec<String>,
     /// Whether the operator accepts quorum disks with neither a LUN reset nor PREEMPT AND ABORT.
     pub accepts_no_barrier: bool,
+    /// Whether the operator accepts that one node hosts the only voting disk.
+    pub accepts_no_witness: bool,
     /// The format and protocol level that all nodes support.
     pub level: u32,
     /// Whether an operator has stopped the cluster. The groups keep their desired state but do not
@@ -282,6 +284,7 @@ impl Cluster {
             disks,
             no_aptpl_disks: read.list("no_aptpl_disks")?,
             accepts_no_barrier: read.flag("accept_no_barrier")?,
+            accepts_no_witness: read.flag("accept_no_witness")?,
             level: read.number("level", 1)?,
             promise_s: read.optional_number("promise_s")?,
             patience: Patience::read(&read)?,

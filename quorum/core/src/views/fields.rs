@@ -157,6 +157,7 @@ pub(super) const CLUSTER_FIELDS: &[Field] = &[
     setting_field("tolerate_s", TOLERANCE_FORM),
     setting_field("retry", Form::Flag),
     setting_field("accept_no_barrier", Form::Flag),
+    setting_field("accept_no_witness", Form::Flag),
     cluster_set_field("stopped", Form::Flag),
     cluster_set_field("held_until_ms", Form::Number(0, i64::MAX)),
     cluster_set_field("held_since", Form::Position),

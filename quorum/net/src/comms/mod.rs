@@ -25,7 +25,7 @@ mod firewall;
 mod host;
 mod joiner;
 mod liveness;
-
+mod packet_size;
 mod records;
 mod roster;
 mod socket;
@@ -34,6 +34,7 @@ pub(crate) mod tls;
 pub use beats::{Beat, BeatEvent, Beats, Outgoing};
 pub use joiner::{InvitedJoiner, JoinError, join};
 pub use liveness::find_running_peer;
+pub use packet_size::{LargePackets, test_large_packets};
 pub use records::{NotSent, Payload, RecordEvent, Records, connected_address};
 pub use tls::provider;
 

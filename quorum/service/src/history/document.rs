@@ -12,15 +12,9 @@ use quorum_core::views::configured_name;
 use std::collections::BTreeMap;
 
 impl Recorder {
-    /// Returns the wall-clock time at which each group with an ongoing outage went down.
-    pub(crate) fn outage_starts(&self, cx: &Context) -> BTreeMap<String, u64> {
-        let ongoing = self
-            .tracker
-            .all_ongoing(&scene(cx.me, &cx.node))
-            .into_iter();
-        ongoing
-            .map(|(group, entry)| (group, entry.start_ms))
-            .collect()
+    /// Returns the outage of each group that has one.
+    pub(crate) fn ongoing_outages(&self, cx: &Context) -> BTreeMap<String, Entry> {
+        self.tracker.all_ongoing(&scene(cx.me, &cx.node))
     }
 
     pub(crate) fn show(&self, cx: &Context, ask: Ask, request: &GetHistory) {

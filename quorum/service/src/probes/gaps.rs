@@ -6,7 +6,7 @@
 
 use super::certificate::HttpsFault;
 use super::disk_health::DiskHealth;
-use super::standby::StandbyProbes;
+use super::standby::{CheckedDisks, StandbyProbes};
 use super::timer_runs::TimerRuns;
 use crate::base::Context;
 use crate::base::conditions::reported::standby::Readiness;
@@ -84,6 +84,10 @@ impl ReachabilityGaps {
             Reporter::Rehearsals,
             faults.cloned().map(NodeFault::Standby),
         );
+    }
+
+    pub(crate) fn on_self_check(&mut self, cx: &Context, disks: &Disks, found: &CheckedDisks) {
+        self.standby.on_self_check(cx, disks, found);
     }
 
     /// Returns the node's findings, except those about its interfaces.

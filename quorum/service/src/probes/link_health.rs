@@ -1,7 +1,8 @@
 //! Reports a lost address, link or network, which the cluster survives only once.
 //!
 //! A node reports the faults of its own interfaces. A silent link without such a cause is reported
-//! by one of its ends: the owner, or else the node with the lower number.
+//! by one of its ends: the owner, or else the node with the lower number. Each fault has a
+//! [`FaultTimer`], so a link that flaps is reported too.
 
 use crate::base::Context;
 use crate::base::conditions::reported::network::Fault;
@@ -10,10 +11,9 @@ use crate::base::schedule::{Part, Topics, Wait};
 use crate::disks::hosting::Hosting;
 use crate::membership::links::Links;
 use quorum_arbiter::host::now;
-use quorum_core::Instant;
+use quorum_core::conditions::{FaultTimer, Truth};
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
-use quorum_core::views::Network;
 use quorum_net::comms::{PORT, SMALL_CLUSTER_NODES_MAX};
 use quorum_resources::kinds::address::HostAddress;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,23 +31,24 @@ const RUN_INTERVAL_MIN: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
 pub(crate) struct LinkHealth {
-    /// The faults of this host's interfaces, each with its beginning.
-    own: Vec<(Fault, Instant)>,
+    /// The recent faults of this host's interfaces.
+    own: Vec<(Fault, FaultTimer)>,
     /// The interface that last had each of this node's addresses.
     interfaces: BTreeMap<IpAddr, String>,
-    /// When each address of another machine fell silent.
-    silent: BTreeMap<SocketAddr, Instant>,
+    /// The addresses of other machines that have recently been silent.
+    silent: BTreeMap<SocketAddr, FaultTimer>,
     /// The addresses of other machines that have responded since this service started.
     reached: BTreeSet<SocketAddr>,
 }
 
-/// One address of a machine that responds at some address.
+/// One address of a machine that has several.
 struct Link {
     machine: String,
     /// The node's number, or `None` for a witness.
     node: Option<NodeNumber>,
     address: SocketAddr,
-    works: bool,
+    /// `None` while the machine responds at no address, which says nothing about one network.
+    works: Option<bool>,
 }
 
 impl Part for LinkHealth {
@@ -83,22 +84,25 @@ impl LinkHealth {
         for one in on_host.iter().filter(|one| is_own(cx, one.address)) {
             self.interfaces.insert(one.address, one.interface.clone());
         }
-        let before = std::mem::take(&mut self.own);
         let mut faults = [self.lost_addresses(cx, on_host), lost_links(cx, on_host)].concat();
         faults.extend(unassigned_address(
             recorded_addresses(cx),
             &cx.seat.listen,
             on_host,
         ));
-        for fault in faults {
-            let known = before.iter().find(|(known, _)| *known == fault);
-            let since = known.map_or_else(now, |(_, since)| *since);
-            if self.own.iter().all(|(other, _)| *other != fault) {
-                self.own.push((fault, since));
+        for fault in &faults {
+            if self.own.iter().all(|(known, _)| known != fault) {
+                self.own
+                    .push((fault.clone(), FaultTimer::new(REPORT_AFTER)));
             }
         }
-        let own = self.own.iter();
-        let lasting = own.filter(|(_, since)| wait.has_passed(*since + REPORT_AFTER));
+        let at = now();
+        self.own.retain_mut(|(fault, timer)| {
+            timer.observe(at, faults.contains(fault).into());
+            wait.until(timer.due_at());
+            timer.is_suspect(at)
+        });
+        let lasting = self.own.iter().filter(|(_, timer)| timer.is_reported(at));
         lasting.map(|(fault, _)| fault.clone()).collect()
     }
 
@@ -161,20 +165,31 @@ impl LinkHealth {
         } else {
             REPORT_AFTER
         };
-        let before = std::mem::take(&mut self.silent);
+        let (at, before) = (now(), std::mem::take(&mut self.silent));
         let mut by_network = BTreeMap::<_, Vec<String>>::new();
         for link in links {
-            if link.works {
+            if link.works == Some(true) {
                 self.reached.insert(link.address);
-            } else if self.should_work(cx, link.address) {
-                let since = before.get(&link.address).copied().unwrap_or_else(now);
-                self.silent.insert(link.address, since);
-                // The probe of a witness has already failed repeatedly.
-                let is_lasting = link.node.is_none() || wait.has_passed(since + delay);
-                if is_lasting && is_mine_to_report(cx, on_host, &link) {
-                    let network = network_name(cx, link.address.ip());
-                    by_network.entry(network).or_default().push(link.machine);
-                }
+            }
+            // The probe of a witness has already failed repeatedly.
+            let new = FaultTimer::new(link.node.map_or(Duration::ZERO, |_| delay));
+            let mut timer = before.get(&link.address).copied().unwrap_or(new);
+            timer.observe(
+                at,
+                link.works.map_or(Truth::Unknown, |works| (!works).into()),
+            );
+            if !timer.is_suspect(at) || !self.should_work(cx, link.address) {
+                continue;
+            }
+            if is_explained(cx, on_host, &link) {
+                self.silent.insert(link.address, new);
+                continue;
+            }
+            wait.until(timer.due_at());
+            self.silent.insert(link.address, timer);
+            if timer.is_reported(at) && is_mine_to_report(cx, &link) {
+                let network = network_name(cx, link.address.ip());
+                by_network.entry(network).or_default().push(link.machine);
             }
         }
         let faults = by_network.into_iter();
@@ -255,49 +270,49 @@ fn lost_links(cx: &Context, on_host: &[HostAddress]) -> Vec<Fault> {
     faults.collect()
 }
 
-/// Returns the links that carry heartbeats to a running node, unless all of its links are silent.
+/// Returns the links that should carry heartbeats from the other nodes.
 fn links_to_nodes(cx: &Context, links: &Links) -> Vec<Link> {
     let mut all = Vec::new();
     for peer in cx.node.others() {
         let works = |address: &SocketAddr| links.reachable.contains(&(peer.node, *address));
         let addresses = links.configured_addresses(peer.node);
-        if addresses.len() > 1
-            && peer.is_there
-            && cx.node.expects_heartbeats_from(peer.node)
-            && addresses.iter().any(works)
-        {
+        if addresses.len() > 1 && cx.node.expects_heartbeats_from(peer.node) {
+            let responds = peer.is_there && addresses.iter().any(works);
             all.extend(addresses.iter().map(|address| Link {
                 machine: cx.name_of(peer.node),
                 node: Some(peer.node),
                 address: *address,
-                works: works(address),
+                works: responds.then(|| works(address)),
             }));
         }
     }
     all
 }
 
-/// Returns whether this end reports a silent link, and no interface explains it.
-fn is_mine_to_report(cx: &Context, on_host: &[HostAddress], link: &Link) -> bool {
-    let is_my_turn = match cx.node.role(now()) {
+/// Returns whether this end reports a silent link.
+fn is_mine_to_report(cx: &Context, link: &Link) -> bool {
+    match cx.node.role(now()) {
         Role::Owner { .. } => true,
         Role::Member { owner } => link.node.is_some_and(|node| node != owner && cx.me < node),
         Role::Orphan | Role::Seeking => link.node.is_some_and(|node| cx.me < node),
+    }
+}
+
+/// Returns whether an interface at either end of the link has a fault, which that node reports.
+fn is_explained(cx: &Context, on_host: &[HostAddress], link: &Link) -> bool {
+    let Some(network) = cx.node.views().network_of(link.address.ip()) else {
+        return false;
     };
-    let is_explained = |network: &Network| {
-        let mut own = cx.seat.listen.iter().map(SocketAddr::ip);
-        let is_down = |ip| {
-            on_host
-                .iter()
-                .any(|one| one.address == ip && one.fault.is_some())
-        };
-        let report = link.node.and_then(|node| cx.node.reports().get(&node));
-        let theirs = report.and_then(|report| report.findings.networks.get(&network.name));
-        own.any(|ip| network.prefix.has(ip) && (is_missing(on_host, ip) || is_down(ip)))
-            || theirs.is_some_and(|theirs| theirs.fault.is_some() || theirs.address.is_none())
+    let mut own = cx.seat.listen.iter().map(SocketAddr::ip);
+    let is_down = |ip| {
+        on_host
+            .iter()
+            .any(|one| one.address == ip && one.fault.is_some())
     };
-    let network = cx.node.views().network_of(link.address.ip());
-    is_my_turn && !network.is_some_and(is_explained)
+    let report = link.node.and_then(|node| cx.node.reports().get(&node));
+    let theirs = report.and_then(|report| report.findings.networks.get(&network.name));
+    own.any(|ip| network.prefix.has(ip) && (is_missing(on_host, ip) || is_down(ip)))
+        || theirs.is_some_and(|theirs| theirs.fault.is_some() || theirs.address.is_none())
 }
 
 #[cfg(test)]

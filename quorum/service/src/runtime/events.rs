@@ -84,6 +84,8 @@ impl Service {
                 }
             }
             Input::SelfCheckDone(look) => {
+                let found = look.checked_disks(&self.cx);
+                self.gaps.on_self_check(&self.cx, &self.disks, &found);
                 self.self_check.on_self_check_done(
                     *look,
                     self.history.latency.worst(),

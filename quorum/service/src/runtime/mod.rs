@@ -61,6 +61,7 @@ use crate::probes::link_health::LinkHealth;
 use crate::probes::old_writes::OldWrites;
 use crate::probes::open_files::OpenFiles;
 use crate::probes::overdue::OverdueProbes;
+use crate::probes::packet_size::PacketSizes;
 use crate::queries::check::SelfCheck;
 use crate::queries::pulse::MachineFacts;
 use crate::requests::access::TokenDeadline;
@@ -139,6 +140,7 @@ pub struct Service {
     link_health: Scheduled<LinkHealth>,
     old_writes: Scheduled<OldWrites>,
     initiators: Scheduled<InitiatorCheck>,
+    packet_sizes: Scheduled<PacketSizes>,
     host_rules: Scheduled<HostRules>,
     open_files: Scheduled<OpenFiles>,
     type_probes: Scheduled<TypeProbes>,

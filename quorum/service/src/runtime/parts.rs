@@ -89,6 +89,7 @@ impl Service {
         timers.run(at, cx, &mut self.overdue, ());
         timers.run(at, cx, &mut self.disk_health, &self.disks);
         timers.run(at, cx, &mut self.link_health, (&self.links, &self.hosting));
+        timers.run(at, cx, &mut self.packet_sizes, &self.links);
         timers.run(at, cx, &mut self.old_writes, &self.disks);
         timers.run(at, cx, &mut self.initiators, &self.disks);
         timers.run(at, cx, &mut self.host_rules, ());

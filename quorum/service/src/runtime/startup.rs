@@ -355,6 +355,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         link_health: timers.add(crate::probes::link_health::LinkHealth::default()),
         old_writes: timers.add(crate::probes::old_writes::OldWrites::default()),
         initiators: timers.add(crate::probes::initiators::InitiatorCheck::default()),
+        packet_sizes: timers.add(crate::probes::packet_size::PacketSizes::default()),
         host_rules: timers.add(crate::probes::host_rules::HostRules::default()),
         open_files: timers.add(crate::probes::open_files::OpenFiles::default()),
         type_probes: timers.add(crate::probes::kinds::TypeProbes::default()),

@@ -234,9 +234,11 @@ impl Part for AlarmDriver {
             });
             let summarize = move || {
                 let found = assess(&mut drop);
+                let is_pending = found.conditions.iter().any(|one| one.is_pending());
+                let lines = Some(&found.status.health.summary).filter(|_| !is_pending);
                 Digest {
                     is_at_risk: found.is_at_risk,
-                    summary: found.status.health.summary.join("; "),
+                    summary: lines.map(|lines| lines.join("; ")).unwrap_or_default(),
                     symptoms: watched.map(|(interrupted, record)| {
                         record.select(episodes::symptoms(&found, &interrupted))
                     }),

@@ -67,7 +67,10 @@ impl Sources<'_> {
             conditions,
             proof: self.disks.custody.proof(),
             votes: self.hosting.votes(cx),
-            outage_starts: self.history.outage_starts(cx),
+            outages: self.history.ongoing_outages(cx),
+            unreported: node_faults::unreported_peers(cx)
+                .map(|peer| cx.name_of(peer))
+                .collect(),
             onsets: self.onsets.clone(),
         }
     }

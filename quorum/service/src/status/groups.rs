@@ -11,6 +11,8 @@ use crate::base::conditions::{Condition, GroupDetails, Machine, ResourceFault};
 use crate::groups::guests;
 use quorum_api::documents::{self, Group, GroupFacts, Resource};
 use quorum_api::extensible::Fields;
+use quorum_core::conditions::Severity;
+use quorum_core::history::{Entry, Kind};
 use quorum_core::node::{Node, Now};
 use quorum_core::placement::{Facts, Failover, State, Wait};
 use quorum_core::resource::GroupReport;
@@ -26,6 +28,8 @@ pub(crate) struct GroupStatus {
     pub(crate) is_serving: bool,
     pub(crate) failed_resources: usize,
     state: GroupState,
+    /// Whether the group stops or starts, and waits for nothing else.
+    is_in_transit: bool,
     fault: Option<ResourceFault>,
 }
 
@@ -173,6 +177,11 @@ impl GroupStatus {
             is_serving: state == GroupState::Online && !reported.has_lost_all_services(),
             failed_resources: reported.failures().count(),
             state,
+            is_in_transit: !is_frozen
+                && matches!(
+                    planned,
+                    State::Stopping(_) | State::Due(_) | State::Starting(_)
+                ),
             fault,
         }
     }
@@ -182,8 +191,12 @@ impl GroupStatus {
         &self,
         views: &Views,
         group: &views::Group,
+        outage: Option<&Entry>,
     ) -> Option<Condition> {
         let state = || self.document.why.clone();
+        let is_planned = outage.is_some_and(|one| matches!(one.kind, Kind::Move | Kind::Restart));
+        let is_moving = is_planned && self.is_in_transit;
+        let mut severity = Severity::Down;
         let (details, host) = if self.state != GroupState::Online && views.cluster.stopped {
             (GroupDetails::ClusterStopped { state: state() }, None)
         } else if !self.is_serving && group.instances.is_some() {
@@ -191,6 +204,9 @@ impl GroupStatus {
                 GroupDetails::InstanceDown { state: state() },
                 group.bound_node().or(group.node()),
             )
+        } else if is_moving {
+            severity = Severity::Degraded;
+            (GroupDetails::Moving { state: state() }, None)
         } else if !self.is_serving {
             (
                 GroupDetails::Down { state: state() },
@@ -219,6 +235,8 @@ impl GroupStatus {
         Some(
             details
                 .about(&group.name)
+                .at_most(severity)
+                .since(outage.map(|one| one.start_ms))
                 .explained_by(host.map(Machine::node)),
         )
     }
@@ -239,6 +257,9 @@ impl GroupStatus {
         // A group that an operator has restricted to one node is meant to have no failover target.
         if self.document.next.is_some() || nodes.len() < 2 || group.only.len() == 1 {
             return None;
+        }
+        if self.document.held {
+            return Some(GroupDetails::Held.about(&group.name));
         }
         let away = nodes
             .iter()

@@ -5,7 +5,9 @@
 
 use super::listing::{self, Problem};
 use super::nodes::{NodeState, NodeStatus};
-use crate::base::conditions::{Condition, Details, DiskDetails, Machine, NodeDetails};
+use crate::base::conditions::{
+    Condition, Details, DiskDetails, GroupDetails, Machine, NodeDetails,
+};
 use quorum_api::documents::{Health, HealthState, Status};
 use quorum_core::conditions::{Kind, Severity};
 use quorum_core::placement::Votes;
@@ -23,7 +25,7 @@ pub(crate) struct Assessment {
     /// The status without its list of groups.
     pub(crate) status: Status,
     /// Whether the cluster has lost a reserve that it needs to survive the next failure. `None`
-    /// without an owner, and for a single node, which never had one.
+    /// without an owner or without evidence, and for a single node, which never had one.
     pub(crate) is_at_risk: Option<bool>,
 }
 
@@ -110,7 +112,8 @@ impl Facts<'_> {
             || self.missing_last_votes().next().is_some();
         // A group that is down lacks no failover target, but its risk has not ended.
         let is_outage = self.first(Kind::GroupDown).is_some() && up < self.nodes.len();
-        (is_at_risk || !is_outage).then_some(is_at_risk)
+        let is_known = !is_outage && self.first(Kind::TakeoverUnproven).is_none();
+        (is_at_risk || is_known).then_some(is_at_risk)
     }
 
     fn summary(&self, worst: Severity) -> Vec<Line> {
@@ -139,16 +142,15 @@ impl Facts<'_> {
         );
         let own = self.problems.iter();
         let mut rest = Vec::from_iter(own.filter_map(|one| self.own_line(one, worst)));
-        rest.extend(self.down_line().map(|text| (Severity::Down, text)));
+        let down = self.groups_line(|one| !is_moving(one), "are down");
+        rest.extend(down.map(|text| (Severity::Down, text)));
+        let moving = self.groups_line(is_moving, "are moving or restarting");
+        rest.extend(moving.map(|text| (Severity::Degraded, text)));
         rest.sort_by_key(|(severity, _)| Reverse(*severity));
         lines.extend(rest);
-        let cause = self
-            .status
-            .hold
-            .as_ref()
-            .map_or("", |_| "the cluster is on hold, so ");
-        let stranded = self.no_target_line(Option::is_none);
-        lines.extend(stranded.map(|text| (Severity::Degraded, format!("{cause}{text}"))));
+        let stranded = self.no_target_line(|one| one.machine.is_none() && !is_held(one));
+        let last = stranded.into_iter().chain(self.hold_line());
+        lines.extend(last.map(|text| (Severity::Degraded, text)));
         lines
     }
 
@@ -207,7 +209,7 @@ impl Facts<'_> {
         if self.missing_last_votes().any(|one| self.is_explained(one)) {
             effects.push("one more failure stops the cluster".to_owned());
         }
-        effects.extend(self.no_target_line(Option::is_some));
+        effects.extend(self.no_target_line(|one| one.machine.is_some()));
         match &mut lines[..] {
             [line] if !effects.is_empty() => {
                 *line = (
@@ -220,24 +222,38 @@ impl Facts<'_> {
         lines
     }
 
-    fn down_line(&self) -> Option<String> {
-        let count = self.of_kind(Kind::GroupDown).count();
+    /// Describes the selected groups among those that should run and do not.
+    fn groups_line(&self, is_selected: fn(&Condition) -> bool, verb: &str) -> Option<String> {
+        let all = self.of_kind(Kind::GroupDown);
+        let groups = Vec::from_iter(all.filter(|one| is_selected(one.condition)));
+        let count = groups.len();
         if count < 2 {
-            return self
-                .first(Kind::GroupDown)
-                .map(|one| fit_one_line(&one.text));
+            return groups.first().map(|one| fit_one_line(&one.text));
         }
-        let named = self.of_kind(Kind::GroupDown).take(NAMES_MAX);
+        let named = groups.iter().take(NAMES_MAX);
         let names = Vec::from_iter(named.map(|one| one.condition.subject.name())).join(", ");
         let more = if count > NAMES_MAX { ", ..." } else { "" };
-        Some(format!("{count} groups are down ({names}{more})"))
+        Some(format!("{count} groups {verb} ({names}{more})"))
     }
 
-    /// Describes the groups without a failover target, selected by the machine that they miss.
-    fn no_target_line(&self, is_selected: fn(&Option<Machine>) -> bool) -> Option<String> {
+    fn hold_line(&self) -> Option<String> {
+        if self.status.hold.is_some() {
+            let effect = self.no_target_line(is_held)?;
+            return Some(format!("the cluster is on hold, so {effect}"));
+        }
+        let mut held = self.problems.iter().filter(|one| is_held(one.condition));
+        let first = held.next()?;
+        Some(match held.count() {
+            0 => first.text.clone(),
+            others => format!("{} groups are held, so they do not fail over", others + 1),
+        })
+    }
+
+    /// Describes the selected groups among those without a failover target.
+    fn no_target_line(&self, is_selected: fn(&Condition) -> bool) -> Option<String> {
         let mut groups = self
             .of_kind(Kind::NoFailoverTarget)
-            .filter(|one| is_selected(&one.condition.machine));
+            .filter(|one| is_selected(one.condition));
         let first = groups.next()?.condition.subject.name();
         Some(match groups.count() {
             0 => format!("{first} has no failover target"),
@@ -277,6 +293,17 @@ impl Facts<'_> {
     fn first(&self, kind: Kind) -> Option<&Problem<'_>> {
         self.of_kind(kind).next()
     }
+}
+
+const fn is_moving(condition: &Condition) -> bool {
+    matches!(
+        condition.details,
+        Details::Group(GroupDetails::Moving { .. })
+    )
+}
+
+const fn is_held(condition: &Condition) -> bool {
+    matches!(condition.details, Details::Group(GroupDetails::Held))
 }
 
 const fn has_lost_all_links(condition: &Condition) -> bool {

@@ -18,4 +18,5 @@ mod nodes;
 pub(crate) mod onsets;
 pub(crate) mod resources;
 mod storage;
+mod takeover;
 pub(crate) mod view;

@@ -4,6 +4,7 @@ use super::groups::{self, GroupStatus};
 use super::health::Assessment;
 use super::nodes::{self, NodeStatus};
 use super::onsets::Onsets;
+use super::takeover;
 use crate::base::conditions::reported::log_damage::blocks_takeover;
 use crate::base::conditions::{ClusterDetails, Condition, NodeDetails};
 use crate::base::journal::time_text;
@@ -12,6 +13,7 @@ use quorum_api::documents::{Disk, Fate, Health, HealthState, Hold, Plan, Status}
 use quorum_api::extensible::Fields;
 use quorum_core::Instant;
 use quorum_core::conditions::Severity;
+use quorum_core::history::Entry;
 use quorum_core::membership::Role;
 use quorum_core::node::{Node, Now, hold_left};
 use quorum_core::placement::{Facts, Votes, WhatIf};
@@ -34,8 +36,10 @@ pub(super) struct Evidence {
     /// When this node last proved that it owns the quorum disk.
     pub(super) proof: Option<Instant>,
     pub(super) votes: Votes,
-    /// When each group's ongoing outage began.
-    pub(super) outage_starts: BTreeMap<String, u64>,
+    /// The ongoing outage of each group that has one.
+    pub(super) outages: BTreeMap<String, Entry>,
+    /// The members whose list of faults has not arrived.
+    pub(super) unreported: Vec<String>,
     pub(super) onsets: Onsets,
 }
 
@@ -63,8 +67,7 @@ pub(super) fn assess(
 
     let mut found = common_conditions(node, &seen, &status, &nodes, now, evidence);
 
-    // Show no failover target if the node's failure would cause a loss of quorum. Either the cause
-    // is a condition already, or this is a two-node cluster without a witness.
+    // Show no failover target if the node's failure would cause a loss of quorum.
     let is_stuck = !has_owner || evidence.conditions.iter().any(blocks_takeover);
     let is_vital = |name: &&str| is_stuck || votes.quorum_loss_without(name).is_some();
     let names = nodes.iter().map(|one| one.document.name.as_str());
@@ -72,12 +75,8 @@ pub(super) fn assess(
     let mut serving = BTreeMap::new();
     for (settings, mut group) in groups::all(node, &seen, now) {
         if group.document.wanted {
-            let since = || evidence.outage_starts.get(&settings.name).copied();
-            found.extend(
-                group
-                    .running_condition(views, settings)
-                    .map(|one| one.since(since())),
-            );
+            let outage = evidence.outages.get(&settings.name);
+            found.extend(group.running_condition(views, settings, outage));
             found.extend(group.takeover_condition(&nodes, settings));
         }
         if let Some(parent) = settings.parent().filter(|_| group.is_serving) {
@@ -93,7 +92,11 @@ pub(super) fn assess(
         let (key, why) = (value.key.clone(), value.why.clone());
         ClusterDetails::InvalidValue { key, why }.into_condition()
     }));
+    if !found.iter().any(Condition::is_problem) {
+        found.extend(takeover::unproven(node, now, evidence));
+    }
     evidence.onsets.date(&mut found, now);
+    takeover::mark_pending(&mut found, now);
     Assessment::new(status, nodes, found, votes)
 }
 
@@ -273,6 +276,7 @@ fn part_conditions(
     found.extend(crate::groups::guests::conditions(node, seen));
     if has_owner {
         found.extend(super::absence::conditions(node, seen, now));
+        found.extend(takeover::no_witness(views, votes));
         found.extend(nodes::missing_connections(views, seen, votes));
         found.extend(crate::membership::references::conditions(node, seen));
     }

@@ -182,7 +182,7 @@ pub use roll::run_with_roll;
 pub use rollback_runs::run_with_rollback;
 #[cfg(feature = "script")]
 pub use script::profiles::script_with_profile_guards;
-pub use standby_runs::{EXCUSED_TAKEOVERS, run_with_standby_fault};
+pub use standby_runs::{EXCUSED_TAKEOVERS, run_with_returning_standby, run_with_standby_fault};
 pub use topology::run_with_topology;
 pub use transitions::transitions;
 pub use unfenced_runs::UnfencedRun;

@@ -14,13 +14,14 @@ use quorum_core::arbitration::rehearsal::{
 };
 use quorum_core::arbitration::{KeyParts, NodeNumber};
 use quorum_core::conditions::Probe;
-use quorum_core::disks::{Doubt, lacks_change_time};
-use quorum_core::node::Findings;
+use quorum_core::disks::{Doubt, lacks_change_time, proves_takeover};
+use quorum_core::membership::Role;
+use quorum_core::node::{Findings, Rehearsed};
 use quorum_core::placement::Gap;
 use quorum_disk_sim::san::Fate;
 use scsi::reservation::{Answer, Refusal, Verb};
 use scsi::wire::sense::key;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How many per thousand of the stand-ins are late although nothing is wrong.
@@ -43,7 +44,16 @@ impl Rehearsals {
     pub(super) fn poll(&mut self, world: &mut World) -> bool {
         let mut has_condition = false;
         for number in world.host_numbers() {
+            let node = world.hosts[&number].node.as_ref();
             let mut findings = Findings::default();
+            let role = node.map(|node| node.role(world.local_time(number)));
+            if let Some(Role::Member { owner }) = role {
+                let known = node.and_then(|node| node.reports().get(&NodeNumber(number)));
+                let known = known.and_then(|report| report.findings.rehearsed.clone());
+                let disks = BTreeSet::new();
+                let known = known.filter(|known| known.owner == owner);
+                findings.rehearsed = known.or(Some(Rehearsed { owner, disks }));
+            }
             let is_member = world.hosts[&number].standing == NodeRole::Member;
             self.members
                 .retain(|(host, _), _| *host != number || is_member);
@@ -97,6 +107,11 @@ impl Rehearsals {
                 }
             }
             rehearsal.record(now, pass);
+        }
+        if let Some(rehearsed) = &mut findings.rehearsed
+            && proves_takeover(rehearsal, now)
+        {
+            rehearsed.disks.insert(wwid.clone());
         }
         let doubt = Doubt::of_member(rehearsal, now);
         doubt

@@ -3,6 +3,7 @@
 //! Properties:
 //! * A cluster that is still healthy when the fault should have been reported takes over. The
 //!   exceptions are [`UNSEEN`] faults.
+//! * A cluster whose standby returns with a fault takes over at the first moment that it is healthy.
 //! * A cluster without a fault has no condition, although single stand-ins are late.
 //! * A fault of a standby stops no group.
 
@@ -18,6 +19,7 @@ use super::{Report, World};
 use quorum_core::arbitration::Mode;
 use quorum_core::arbitration::rehearsal::CHANGE_INTERVAL;
 use quorum_core::conditions::Probe;
+use quorum_core::disks::unproven_members;
 use quorum_core::placement::Votes;
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::views::DiskSet;
@@ -104,6 +106,65 @@ pub fn run_with_standby_fault(seed: u64, rehearses: bool) -> Report {
         world.checkers.record_violation(world.now, violation);
     }
     Report::from_world(world)
+}
+
+/// Simulates a cluster whose standby gets a fault while it is off. Unless the verdict
+/// `awaits_proof`, a member without a finding counts as sound.
+#[must_use]
+pub fn run_with_returning_standby(seed: u64, awaits_proof: bool) -> Report {
+    let mut rng = Rng(seed);
+    let mut world = start_cluster(&mut rng);
+    if let Err(violation) = play_return(&mut world, &mut rng, awaits_proof) {
+        world.checkers.record_violation(world.now, violation);
+    }
+    Report::from_world(world)
+}
+
+fn play_return(world: &mut World, rng: &mut Rng, awaits_proof: bool) -> Result<(), String> {
+    let (probes, timeout) = (
+        &mut Rehearsals::default(),
+        world.times.lease * TAKEOVER_LEASES,
+    );
+    let is_ready = |world: &World| world.owner().filter(|_| Checkers::is_healthy(world));
+    let owner = run_recovery_phase(world, timeout, TURN, is_ready);
+    let owner = owner.ok_or("the cluster does not start")?;
+    let standby = if owner == 1 { 2 } else { 1 };
+    probes.poll(world);
+    world.kill(standby);
+    world.run(TURN + rng.up_to(timeout));
+    probes.poll(world);
+
+    let faults = SEEN.iter().filter(|(_, name)| !name.starts_with("disk"));
+    let (fault, name) = rng.pick(&Vec::from_iter(faults.copied()));
+    fault.begin(world, probes, rng, (owner, standby));
+    world.start_again(standby);
+    let (end, mut has_condition) = (world.now + REPORT_TIME, false);
+    loop {
+        world.run(rng.up_to(TURN));
+        let is_proven = |(number, host): (&u8, &Host)| {
+            let now = world.local_time(*number);
+            host.node.as_ref().is_some_and(|node| {
+                let has_all = node.node_facts(now).nodes.values().all(|one| one.member);
+                has_all && (!awaits_proof || unproven_members(node, now).is_empty())
+            })
+        };
+        let is_sound = !has_condition && is_ready(world) == Some(owner);
+        if is_sound && world.hosts.iter().any(is_proven) {
+            break;
+        }
+        if world.now >= end || world.is_broken() {
+            world.count("never healthy");
+            let violation = "a cluster without a fault is not healthy".to_owned();
+            return (fault != Fault::None).then_some(()).ok_or(violation);
+        }
+        has_condition = probes.poll(world);
+    }
+    world.kill(owner);
+    let has_taken_over = |world: &World| world.owner().filter(|_| all_groups_run(world));
+    run_recovery_phase(world, timeout, TURN, has_taken_over)
+        .ok_or_else(|| format!("a healthy cluster does not take over ({name})"))?;
+    world.count("healthy, and takes over");
+    Ok(())
 }
 
 fn start_cluster(rng: &mut Rng) -> World {

@@ -1,7 +1,7 @@
 //! Whole clusters with one lasting fault of a standby or of the disk.
 
 use crate::seeds;
-use quorum_sim::cluster::{EXCUSED_TAKEOVERS, run_with_standby_fault};
+use quorum_sim::cluster::{EXCUSED_TAKEOVERS, run_with_returning_standby, run_with_standby_fault};
 use std::collections::BTreeMap;
 
 /// The largest share of runs that may end with a named exception, in percent.
@@ -49,4 +49,22 @@ fn without_the_rehearsal_a_healthy_cluster_fails_to_take_over() {
         }
     }
     panic!("no seed has the damage of {missed:?}");
+}
+
+#[test]
+fn a_healthy_cluster_takes_over_right_after_its_standby_has_returned() {
+    let range = seeds::selected("STANDBY_SEEDS", 0..24);
+    let reached = seeds::check(range, |seed| run_with_returning_standby(seed, true));
+    for event in ["healthy, and takes over", "never healthy"] {
+        assert!(reached.contains(event), "{event}");
+    }
+}
+
+#[test]
+fn without_the_wait_for_a_proof_a_returned_standby_fails_to_take_over() {
+    let fails = |seed| {
+        let violations = run_with_returning_standby(seed, false).violations;
+        violations.join("\n").contains("does not take over")
+    };
+    assert!((0..100).any(fails));
 }

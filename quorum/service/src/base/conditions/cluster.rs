@@ -21,6 +21,13 @@ pub(crate) enum ClusterDetails {
     NoSuccessor {
         owner: String,
     },
+    /// One node hosts the only voting disk.
+    NoWitness {
+        node: String,
+    },
+    Unproven(Unproven),
+    /// The same, in the first seconds, in which the evidence normally arrives.
+    Pending(Unproven),
     DatabaseFull {
         why: String,
     },
@@ -56,6 +63,16 @@ pub(crate) enum ClusterDetails {
     },
 }
 
+/// Why a failover cannot be promised, although no fault is known.
+#[derive(Clone, Debug, Serialize)]
+#[serde(untagged)]
+pub(crate) enum Unproven {
+    /// These members have not rehearsed a takeover, or have not sent their faults.
+    Members { nodes: Vec<String> },
+    /// The responding node expects no quorum if this one fails, and no condition has the cause yet.
+    Quorum { node: String, why: String },
+}
+
 impl ClusterDetails {
     pub(crate) fn into_condition(self) -> Condition {
         let subject = match &self {
@@ -69,6 +86,9 @@ impl ClusterDetails {
             | Self::NoMajority
             | Self::NoOwner { .. }
             | Self::NoSuccessor { .. }
+            | Self::NoWitness { .. }
+            | Self::Unproven(_)
+            | Self::Pending(_)
             | Self::DatabaseFull { .. }
             | Self::InvalidValue { .. }
             | Self::ProfileChanging(_)
@@ -94,6 +114,8 @@ impl ClusterDetails {
             Self::QuorumLost { .. } | Self::NoMajority => Kind::NoQuorum,
             Self::NoOwner { .. } => Kind::NoOwner,
             Self::NoSuccessor { .. } => Kind::NoSuccessor,
+            Self::NoWitness { .. } => Kind::NoWitness,
+            Self::Unproven(_) | Self::Pending(_) => Kind::TakeoverUnproven,
             Self::DatabaseFull { .. } => Kind::DatabaseFull,
             Self::InvalidValue { .. } => Kind::InvalidSetting,
             Self::ProfileChanging(_) => Kind::ProfileChanging,
@@ -132,6 +154,15 @@ impl ClusterDetails {
                 "no node could replace the owner {owner}, because all other members have \
                  disk=no"
             ),
+            Self::NoWitness { node } => {
+                format!("nothing fails over if {node} fails, because the cluster has no witness")
+            }
+            Self::Unproven(what) | Self::Pending(what) => match what {
+                Unproven::Members { nodes } => {
+                    format!("a takeover is not yet proven on {}", nodes.join(", "))
+                }
+                Unproven::Quorum { node, why } => format!("if {node} fails, there is {why}"),
+            },
             Self::DatabaseFull { why } => why.clone(),
             Self::InvalidValue { key, why } => format!("{key} {why}"),
             Self::ProfileChanging(change) => change.text(),

@@ -13,6 +13,10 @@ pub(crate) enum GroupDetails {
     Down {
         state: String,
     },
+    /// The group stops or starts in a planned move or restart.
+    Moving {
+        state: String,
+    },
     InstanceDown {
         state: String,
     },
@@ -32,6 +36,8 @@ pub(crate) enum GroupDetails {
         fault: ResourceFault,
     },
     NoTarget,
+    /// A hold of the group or of the cluster prevents a failover.
+    Held,
     /// An eviction has left the group a single node.
     Narrowed {
         only: String,
@@ -106,7 +112,7 @@ impl GroupDetails {
     pub(super) const fn kind(&self) -> Kind {
         match self {
             Self::ClusterStopped { .. } => Kind::ClusterStopped,
-            Self::Down { .. } => Kind::GroupDown,
+            Self::Down { .. } | Self::Moving { .. } => Kind::GroupDown,
             Self::InstanceDown { .. } => Kind::InstanceDown,
             Self::LastInstance { .. } => Kind::LastInstance,
             Self::UpdateHalted { .. } => Kind::UpdateHalted,
@@ -116,7 +122,7 @@ impl GroupDetails {
                 FaultKind::Check => Kind::CheckFailing,
                 FaultKind::Timer => Kind::JobFailing,
             },
-            Self::NoTarget | Self::Narrowed { .. } => Kind::NoFailoverTarget,
+            Self::NoTarget | Self::Held | Self::Narrowed { .. } => Kind::NoFailoverTarget,
             Self::RequirementStopped { .. } => Kind::RequirementStopped,
             Self::CopyStale { .. } | Self::CopyNotReplicating { .. } => Kind::CopyStale,
             Self::CopyFault { .. } => Kind::CopyFault,
@@ -135,12 +141,14 @@ impl GroupDetails {
         match self {
             Self::ClusterStopped { state }
             | Self::Down { state }
+            | Self::Moving { state }
             | Self::InstanceDown { state }
             | Self::LastInstance { state }
             | Self::UpdateHalted { state, .. }
             | Self::ResourceStopped { state, .. }
             | Self::ResourceFault { state, .. } => format!("{name} {state}"),
             Self::NoTarget => format!("{name} has nowhere to go"),
+            Self::Held => format!("{name} is held, so it does not fail over"),
             Self::Narrowed { only } => format!(
                 "{name} has nowhere to go, because an eviction has left it with only={only}"
             ),

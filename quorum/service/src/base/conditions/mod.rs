@@ -10,7 +10,7 @@ mod node;
 mod profile;
 pub(crate) mod reported;
 
-pub(crate) use cluster::ClusterDetails;
+pub(crate) use cluster::{ClusterDetails, Unproven};
 pub(crate) use disk::DiskDetails;
 pub(crate) use group::{FaultKind, GroupDetails, ResourceFault};
 pub(crate) use node::NodeDetails;
@@ -106,6 +106,11 @@ impl Condition {
     /// Returns whether the condition keeps the cluster from being healthy.
     pub(crate) fn is_problem(&self) -> bool {
         self.status != Truth::False && self.severity > Severity::Warning
+    }
+
+    /// Returns whether this is only the wait for evidence that follows a start or a new owner.
+    pub(crate) const fn is_pending(&self) -> bool {
+        matches!(self.details, Details::Cluster(ClusterDetails::Pending(_)))
     }
 
     /// Returns whether the sentence suggests confirming that something has stopped.

@@ -222,13 +222,16 @@ impl Hosting {
         self.hosts(cx).sole_voter().cloned()
     }
 
-    /// Returns whether each address works, for the witnesses that respond and have several.
-    pub(crate) fn witness_links(&self, cx: &Context) -> Vec<(String, SocketAddr, bool)> {
+    /// Returns whether each address of a witness works. That is known only if the witness responds
+    /// and has several.
+    pub(crate) fn witness_links(&self, cx: &Context) -> Vec<(String, SocketAddr, Option<bool>)> {
         let (hosts, mut links) = (self.hosts(cx), Vec::new());
         for one in hosts.all.iter().filter(|one| one.node.is_none()) {
-            let addresses = self.probes.addresses(one.disk.fingerprint).into_iter();
-            let used = addresses.filter(|(at, _)| cx.node.views().serves_cluster(at.ip()));
-            links.extend(used.map(|(at, works)| (one.disk.host.clone(), at, works)));
+            let probed = self.probes.addresses(one.disk.fingerprint);
+            let works = |at| probed.iter().find(|(it, _)| *it == at).map(|it| it.1);
+            let addresses = one.disk.addresses.iter().copied();
+            let used = addresses.filter(|at| cx.node.views().serves_cluster(at.ip()));
+            links.extend(used.map(|at| (one.disk.host.clone(), at, works(at))));
         }
         links
     }

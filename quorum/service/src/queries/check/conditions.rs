@@ -2,7 +2,7 @@
 
 use super::Finding;
 use super::findings::Comparison;
-use crate::base::conditions::{Condition, Details};
+use crate::base::conditions::{Condition, Details, NodeDetails};
 use quorum_arbiter::disk::disk_fit::Fit;
 use quorum_core::conditions::{Kind, Subject};
 use std::time::Duration;
@@ -52,14 +52,23 @@ impl Comparison<'_> {
         self.views.cluster.disks.is_none() && fit == Some(Fit::TooSlow)
     }
 
-    /// Returns whether the nodes' self-checks have a failed finding for the same fault.
+    /// Returns whether the nodes' self-checks have a finding of their own for the same fault.
     fn has_found(&self, condition: &Condition) -> bool {
+        // Each node has just rehearsed its takeover, or is reported for its lack of a reply.
+        if condition.is_pending() {
+            return true;
+        }
         let Some(reply) = self.replies.get(condition.subject.name()) else {
             return condition.kind == Kind::NodeOffline;
         };
         let check = &reply.self_check;
         let expiry = check.certificate.and_then(|one| one.fault(check.clock_ms));
+        let is_of_disk = matches!(
+            condition.details,
+            Details::Node(NodeDetails::DiskUnreachable { .. })
+        );
         condition.kind == Kind::StateDirectory && check.state_fault.is_some()
+            || is_of_disk && (check.disk_trouble.is_some() || !check.unseen.is_empty())
             || condition.kind == Kind::Certificate
                 && (expiry.is_some() || check.https_failure.is_some())
     }

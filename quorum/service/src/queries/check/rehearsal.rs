@@ -44,7 +44,7 @@ const REPEAT_PAUSE: Duration = Duration::from_millis(400);
 pub(super) struct Rehearsed {
     /// The disk's short name, unless it is the cluster's only one.
     name: Option<String>,
-    fault: Option<Fault>,
+    pub(super) fault: Option<Fault>,
     /// Whether the node has rehearsed as a member, without a failure.
     has_passed: bool,
     /// The time of the owner's last reservation change, in microseconds.

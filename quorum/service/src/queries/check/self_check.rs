@@ -2,8 +2,10 @@
 
 use super::takeover;
 use super::takeover::Timing;
+use crate::base::Context;
 use crate::disks::{Finder, is_wwid};
 use crate::probes::certificate::CertificateDates;
+use crate::probes::standby::CheckedDisks;
 use qlog::Storage;
 use quorum_arbiter::keeper::guard;
 use quorum_arbiter::lun::Lun;
@@ -89,6 +91,23 @@ pub(crate) struct Look {
     pub(super) alerts: BTreeMap<String, String>,
     /// The node's addresses, by network prefix.
     pub(super) networks: BTreeMap<String, std::net::IpAddr>,
+}
+
+impl Look {
+    pub(crate) fn checked_disks(&self, cx: &Context) -> CheckedDisks {
+        let mut errors = self.unseen.clone();
+        if cx.node.views().cluster.disks.is_none() {
+            errors.extend(
+                self.disk_trouble
+                    .clone()
+                    .map(|why| (cx.seat.disk.clone(), why)),
+            );
+        }
+        CheckedDisks {
+            errors,
+            has_failed_rehearsal: self.rehearsals.iter().any(|one| one.fault.is_some()),
+        }
+    }
 }
 
 /// The inputs of a self-check.

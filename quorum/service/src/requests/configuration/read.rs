@@ -14,13 +14,14 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 /// The keys outside any table.
-const TOP_LEVEL_KEYS: [&str; 8] = [
+const TOP_LEVEL_KEYS: [&str; 9] = [
     "cluster",
     "prune",
     "promise_s",
     "tolerate_s",
     "retry",
     "accept_no_barrier",
+    "accept_no_witness",
     "secrets",
     "apps",
 ];

@@ -118,7 +118,8 @@ impl EpisodeDriver {
 /// Returns the problems. `interrupted` has the groups with an unplanned outage.
 pub(super) fn symptoms(found: &Assessment, interrupted: &BTreeSet<String>) -> Vec<Symptom> {
     let mut symptoms = Vec::new();
-    for one in found.conditions.iter().filter(|one| one.is_problem()) {
+    let problems = found.conditions.iter().filter(|one| one.is_problem());
+    for one in problems.filter(|one| !one.is_pending()) {
         let subject = one.subject.name();
         // A reported fault is told apart only by its sentence, which can change while it lasts.
         let object = if matches!(one.details, Details::Reported(_)) {

@@ -46,6 +46,7 @@ pub(crate) enum Reporter {
     Evidence,
     Profile,
     Networks,
+    PacketSizes,
     Replica,
     LogKey,
 }
@@ -94,6 +95,7 @@ impl NodeFault {
             Self::ResourceType(fault) => fault.kind(),
             Self::Overdue(fault) => fault.probe.declaration().kind,
             Self::LateProfile(_) => Kind::ProfileChanging,
+            Self::Network(network::Fault::LargePacketsDropped { .. }) => Kind::PacketsDropped,
             Self::Network(_) => Kind::NetworkLost,
             Self::LostChanges(_) => Kind::ChangesLost,
             Self::Unknown => Kind::Unrecognized,

@@ -35,6 +35,12 @@ pub(crate) enum Fault {
         network: Option<String>,
         machines: Vec<String>,
     },
+    /// Only small packets reach these machines, although the route has this MTU.
+    LargePacketsDropped {
+        network: Option<String>,
+        mtu: usize,
+        machines: Vec<String>,
+    },
 }
 
 impl Describe for Fault {
@@ -61,14 +67,21 @@ impl Describe for Fault {
                 format!("{node} is disconnected from {} ({why})", name(network))
             }
             Self::Unreachable { network, machines } => {
-                let (named, rest) = machines.split_at(machines.len().min(NAMES_MAX));
-                let more = match rest.len() {
-                    0 => String::new(),
-                    count => format!(" and {count} more"),
-                };
-                let named = named.join(", ");
-                format!("{node} cannot reach {named}{more} on {}", name(network))
+                format!(
+                    "{node} cannot reach {} on {}",
+                    list(machines),
+                    name(network)
+                )
             }
+            Self::LargePacketsDropped {
+                network,
+                mtu,
+                machines,
+            } => format!(
+                "packets of {mtu} bytes from {node} do not reach {} on {}",
+                list(machines),
+                name(network)
+            ),
         }
     }
 
@@ -87,6 +100,17 @@ impl Describe for Fault {
             ),
             Self::LinkDown { .. } => "repair the link".to_owned(),
             Self::Unreachable { .. } => "check the switch, the VLAN and the firewalls".to_owned(),
+            Self::LargePacketsDropped { .. } => {
+                "set the same MTU on the nodes and on every switch port between them".to_owned()
+            }
         }
+    }
+}
+
+fn list(machines: &[String]) -> String {
+    let (named, rest) = machines.split_at(machines.len().min(NAMES_MAX));
+    match rest.len() {
+        0 => named.join(", "),
+        count => format!("{} and {count} more", named.join(", ")),
     }
 }

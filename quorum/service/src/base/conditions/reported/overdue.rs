@@ -57,6 +57,7 @@ impl Describe for Fault {
             Probe::Certificate => "its HTTPS certificate",
             Probe::Interfaces => "its network interfaces",
             Probe::References => "the networks' references",
+            Probe::PacketSize => "whether its large packets reach the other nodes",
             Probe::QuorumDisk => &format!("its access to the quorum disk {target}"),
             Probe::QuorumPaths => &format!("its paths to the quorum disk {target}"),
             Probe::DataPaths => "its paths to the data disks",
@@ -82,7 +83,9 @@ impl Describe for Fault {
             Probe::DataDisks => format!("look for a blocked lvm, mdadm or zpool on {node}"),
             Probe::Stray => format!("repair that on {node}"),
             Probe::Guests => format!("try `virsh list`, and look for hung storage on {node}"),
-            Probe::Interfaces | Probe::References => format!("try `ip address` on {node}"),
+            Probe::Interfaces | Probe::References | Probe::PacketSize => {
+                format!("try `ip address` on {node}")
+            }
             Probe::PeerReport => "check the connection between them".to_owned(),
             Probe::StateDirectory
             | Probe::Certificate
