@@ -2,6 +2,7 @@
 
 mod absence;
 mod address_changes;
+mod change_plans;
 mod clock_steps;
 mod cluster_guards;
 mod cluster_traces;

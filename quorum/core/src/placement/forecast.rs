@@ -93,6 +93,18 @@ pub(super) fn outcome(
             &groups_stopped_by_disk_loss(database.views(), seen),
         ));
     }
+    Ok(simulate(votes, database, seen, clock, what, scope)?.0)
+}
+
+/// Runs the planner after `what`. Also returns the database and the facts that it ends with.
+pub(super) fn simulate(
+    votes: &Votes,
+    database: &Database,
+    seen: &Facts,
+    clock: Clock,
+    what: &WhatIf,
+    scope: Scope<'_>,
+) -> Result<(Forecast, Database, Facts), NoQuorum> {
     let mut before = running_groups(database, seen, scope);
     let mut awaited = pending_failovers(database, seen, clock);
     let original = database.views();
@@ -117,6 +129,7 @@ pub(super) fn outcome(
             next.place += 1;
             let views = database.views();
             follow_renames(original, views, &mut seen, &mut before);
+            seen.forget_mended_failures(original, views);
             for node in views.nodes.values().filter(|node| node.evicted) {
                 simulate_node_failure(views, &mut seen, &mut next, &[&node.name]);
             }
@@ -206,7 +219,7 @@ pub(super) fn outcome(
     });
     let mut fates: Vec<_> = fates.chain(stranded).collect();
     fates.sort_by(|one, other| one.group.cmp(&other.group));
-    Ok(Forecast { orders, fates })
+    Ok((Forecast { orders, fates }, database, seen))
 }
 
 /// Returns the number of rounds for which other groups may have to wait for this one.

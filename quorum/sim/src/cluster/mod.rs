@@ -61,6 +61,7 @@
 //! | a replicated database with failed starts and rollbacks | `databases` |
 //! | the cost of a change, a join and a failover | `growth`, `healthy` |
 //! | forecasts, compared with the failures that they predict | `forecasts` (tests) |
+//! | the plans of changes, compared with their outcomes | `change_plans` (tests) |
 //! | a disk of a set that is rolled back; a cloned node | `rollback_runs`, `clones` |
 //! | the invariants | `checkers` |
 //! | scripted worlds | `script` (feature) |
@@ -74,6 +75,7 @@ mod absence_runs;
 mod address_runs;
 mod arbiter;
 mod cables;
+mod change_plans;
 pub mod checkers;
 mod clock_runs;
 mod clones;
@@ -145,6 +147,7 @@ mod writer;
 
 pub use absence_runs::run_with_absent_nodes;
 pub use address_runs::run_with_address_changes;
+pub use change_plans::{PlanTally, check_change_plans};
 pub use checkers::excuses;
 pub use clock_runs::run_with_clock_steps;
 pub use consent_runs::run_with_dangerous_command;

@@ -44,6 +44,8 @@ pub(super) struct Monitors {
 #[derive(Default)]
 struct Group {
     units: BTreeMap<String, Spec>,
+    /// The local time of each resource's last start.
+    started_at: BTreeMap<String, Instant>,
     frozen: bool,
     /// The local time at which the writes from before the last freeze are complete.
     flushed_at: Instant,
@@ -99,6 +101,7 @@ impl Monitors {
                 let name = (unit.group.clone(), unit.assignment);
                 let group = self.groups.entry(name).or_default();
                 group.units.insert(unit.resource.clone(), *spec);
+                group.started_at.insert(unit.resource.clone(), now);
                 ResourceUpdate::Online(unit)
             }
             Order::Stop(unit, _) if self.blocked.contains(&unit.group) => return None,
@@ -228,6 +231,14 @@ impl Monitors {
             .into_iter()
             .filter(|found| !found.frozen);
         found.map(|found| (found.unit, found.spec)).collect()
+    }
+
+    /// Returns the group and the name of each resource on this host, with the time of its start.
+    pub(super) fn start_times(&self) -> impl Iterator<Item = ((String, String), Instant)> {
+        self.groups.iter().flat_map(|((name, _), group)| {
+            let resources = group.units.keys();
+            resources.map(move |one| ((name.clone(), one.clone()), group.started_at[one]))
+        })
     }
 
     /// Removes a unit that has exited spontaneously.

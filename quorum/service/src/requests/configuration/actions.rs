@@ -1,8 +1,4 @@
-//! The groups and resources that a change would stop and start.
-//!
-//! The planner's forecast says where groups would run. If a group stays on its node, that node's
-//! rules decide which resources restart. A resource restarts if its type or parameters change, and
-//! so does everything that depends on it.
+//! Words the stops and starts that the core predicts for a change or a roll.
 
 use super::plan::PlanningState;
 use crate::roll::dependents::restarted_by;
@@ -10,86 +6,47 @@ use quorum_api::extensible::Fields;
 use quorum_api::requests::{Act, Action};
 use quorum_core::database::{Database, Effect};
 use quorum_core::foreign_guests::is_adopting;
-use quorum_core::guest::restarts;
 use quorum_core::kinds::TypeFacts;
-use quorum_core::placement::{Votes, WhatIf};
 use quorum_core::roll::Stage;
-use quorum_core::views::{Group, Resource};
+use quorum_core::views::Group;
 use quorum_resources::kinds::vm::recorded_move_obstacle;
 use std::collections::BTreeSet;
 
-/// Returns the stops and starts that a change would cause. Also returns a message for each changed
-/// group that should run but could not.
+/// Returns the stops and starts that a change would cause, and remarks on the groups that it would
+/// leave down, or on a drained node.
 pub(super) fn plan_actions(
-    outlook: &PlanningState<'_>,
+    state: &PlanningState<'_>,
     after: &Database,
     effects: Vec<Effect>,
 ) -> (Vec<Action>, Vec<String>) {
-    let PlanningState {
-        database,
-        seen,
-        clock,
-    } = outlook;
-    let touched = effects.iter().filter_map(|effect| {
-        let (Effect::Set(key, _) | Effect::Delete(key)) = effect;
-        Some(key.below("groups")?.split('/').next()?.to_owned())
-    });
-    let touched: BTreeSet<String> = touched.collect();
     // The forecast builds its own views. Let it free them before those of `after` are built.
-    let fates = seen
-        .forecast(
-            &Votes::default(),
-            database,
-            *clock,
-            &WhatIf::Change(effects),
-        )
-        .fates;
-    let members = touched
-        .iter()
-        .flat_map(|name| after.views().members_of(name));
-    let mut touched: BTreeSet<String> = members.map(|one| one.name.clone()).collect();
-    let (mut actions, mut remarks) = (Vec::new(), Vec::new());
-    let groups = &after.views().groups;
-    for fate in fates {
-        touched.remove(&fate.group);
-        let is_wanted = groups.get(&fate.group).is_some_and(should_run);
-        let why = fate
-            .why
-            .filter(|_| is_wanted && !after.views().cluster.stopped);
-        let mut action = action(&fate.group, None, fate.from, fate.to, why);
+    let forecast = state
+        .seen
+        .forecast_change(state.database, state.clock, effects);
+    let actions = forecast.transitions.into_iter().map(|one| {
+        let resource = one.resource.as_deref();
+        let mut action = action(&one.group, resource, one.from, one.to, one.why);
         // A group that adopts a guest may have left its last node already.
         let adopts = |group: &Group| action.action == Act::Start && is_adopting(group);
-        let group = groups.get(&fate.group);
+        let group = after.views().groups.get(&one.group);
+        let group = group.filter(|_| resource.is_none());
         if let Some(group) = group.filter(|one| action.action == Act::Move || adopts(one)) {
             action.text.extend(describe_guest_move(group));
         }
-        actions.push(action);
-    }
-    for group in touched.iter().filter_map(|name| groups.get(name)) {
-        let before = database.views().groups.get(&group.name);
-        match before.and_then(|before| Some((before, runs_on(before)?))) {
-            Some((_, node)) if runs_on(group).is_none() => {
-                let node = Some(node.to_owned());
-                actions.push(action(&group.name, None, node.clone(), node, None));
-            }
-            Some((_, node)) if group.update.is_outdated && !group.held => {
-                let node = Some(node.to_owned());
-                let mut restart = action(&group.name, None, node.clone(), node, None);
-                restart.text += ", one instance at a time";
-                actions.push(restart);
-            }
-            Some((before, node)) => actions.extend(plan_resource_actions(before, group, node)),
-            None if should_run(group) => {
-                let state = seen.state_of(after, *clock, &group.name);
-                remarks.extend(
-                    state.map(|state| format!("{} will not start: it {state}", group.name)),
-                );
-            }
-            None => {}
+        if one.is_update {
+            action.text += ", one instance at a time";
         }
-    }
-    actions.sort_by(|one, other| one.group.cmp(&other.group));
-    (actions, remarks)
+        action
+    });
+    let down = forecast.down.iter();
+    let down = down.map(|(group, state)| format!("this does not start {group}, which {state}"));
+    let undrained = forecast.undrained.iter().map(|(node, groups)| {
+        format!(
+            "warning: these groups cannot leave {node}, so switching it off would stop them: {}",
+            groups.join(", ")
+        )
+    });
+    (actions.collect(), undrained.chain(down).collect())
 }
 
 /// Returns the moves that the roll in `after` would cause, and remarks on its order and its faults.
@@ -146,7 +103,8 @@ fn describe_guest_move(group: &Group) -> Option<String> {
     if is_adopting(group) {
         return Some(", where its guest keeps running".to_owned());
     }
-    if group.live_guest().is_none() || runs_on(group).is_none() {
+    let is_kept = group.assignment.as_ref().is_some_and(|one| !one.released);
+    if group.live_guest().is_none() || !is_kept || group.failed.is_some() {
         return Some(": its guest shuts down, then boots on the new node".to_owned());
     }
     if let Some(why) = recorded_move_obstacle(guest) {
@@ -161,58 +119,6 @@ fn describe_guest_move(group: &Group) -> Option<String> {
         ", live; these resources are stopped during the migration: {}",
         others.join(", ")
     ))
-}
-
-const fn should_run(group: &Group) -> bool {
-    group.wanted && !group.deleting
-}
-
-fn runs_on(group: &Group) -> Option<&str> {
-    let present = group.assignment.as_ref();
-    let present = present.filter(|present| !present.released && group.failed.is_none());
-    present.map(|present| present.node.as_str())
-}
-
-fn plan_resource_actions(before: &Group, after: &Group, node: &str) -> Vec<Action> {
-    let (ran, runs) = (running_resources(before), running_resources(after));
-    let is_same = |one: &Resource| {
-        let known = before.resources.get(&one.name);
-        known.is_some_and(|known| {
-            known.kind == one.kind
-                && !restarts(
-                    &one.kind,
-                    &known.effective_parameters(),
-                    &one.effective_parameters(),
-                )
-        })
-    };
-    let continues = matching_with_dependencies(after, |one| {
-        let name = one.name.as_str();
-        ran.contains(name) && runs.contains(name) && is_same(one)
-    });
-    let changed = ran.union(&runs).filter(|name| !continues.contains(*name));
-    let changed = changed.map(|name| {
-        let on = |all: &BTreeSet<&str>| all.contains(name).then(|| node.to_owned());
-        action(&after.name, Some(name), on(&ran), on(&runs), None)
-    });
-    changed.collect()
-}
-
-/// The resources that run when their group does.
-pub(super) fn running_resources(group: &Group) -> BTreeSet<&str> {
-    matching_with_dependencies(group, |one| one.wanted)
-}
-
-/// Returns each resource for which `holds` is true of both the resource and all its dependencies.
-fn matching_with_dependencies(group: &Group, holds: impl Fn(&Resource) -> bool) -> BTreeSet<&str> {
-    let mut left: Vec<&Resource> = group.resources.values().filter(|one| holds(one)).collect();
-    loop {
-        let names: BTreeSet<&str> = left.iter().map(|one| one.name.as_str()).collect();
-        left.retain(|one| one.needs.iter().all(|need| names.contains(need.as_str())));
-        if left.len() == names.len() {
-            return names;
-        }
-    }
 }
 
 fn action(

@@ -3,7 +3,6 @@
 //! The simulated cluster has the nodes that the file lists. It assumes that it has a quorum and a
 //! large log, that every secret is set, that every copy is current, and that every start succeeds.
 
-use super::actions::running_resources;
 use super::{Configuration, PlanningState, ValidationErrors, verb_of};
 use quorum_core::change::{Change, Revision, Verb, code, digest};
 use quorum_core::database::limits::LARGE_LOG_BYTES;
@@ -129,7 +128,7 @@ impl OfflineCluster {
             .fates;
         let placed = fates.into_iter().filter_map(|fate| {
             let group = self.database.views().groups.get(&fate.group)?;
-            let resources = running_resources(group).into_iter();
+            let resources = group.running_resources().into_iter();
             Some(PlacedGroup {
                 group: group.configured_name().to_owned(),
                 node: fate.to?,

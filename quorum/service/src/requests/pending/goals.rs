@@ -147,12 +147,7 @@ pub(super) fn are_remarks_stale(cx: &Context, hosting: &Hosting, goal: &Goal) ->
 
 /// Returns an error if groups remain on a node that was drained for a reboot.
 fn remaining_groups_error(cx: &Context, node: &str) -> Option<Problem> {
-    let groups = cx.node.views().groups_on(node);
-    let stays = groups.filter(|group| {
-        let present = group.assignment.as_ref();
-        let present = present.filter(|one| !one.released);
-        present.is_some() && (group.wanted || group.held) && !group.keeps_running
-    });
+    let stays = cx.node.views().groups_left_on(node);
     let stays: Vec<&str> = stays.map(|group| group.name.as_str()).collect();
     let first = stays.first()?;
     let guests = stays.iter().filter_map(|name| {
