@@ -50,6 +50,9 @@ fn only_a_console_started_with_edit_changes_definitions() {
     ] {
         assert_eq!(viewer.get(&format!("/v1/{path}")).0, 200, "{path}");
     }
+    for (console, status) in [(&viewer, 403), (&operator, 403), (&editor, 200)] {
+        assert_eq!(console.get("/v1/output?group=web").0, status);
+    }
     for query in [
         "",
         "?below=apps",

@@ -35,7 +35,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "main.js" "api.js" "feed.js" "history.js" "dom.js" "standing.js" "words.js" "login.js"
     "verdict.js" "problems.js" "failures.js" "machines.js" "groups.js" "events.js" "timeline.js" "source.js"
     "actions.js" "forecast.js" "why.js" "details.js" "definition.js" "outages.js" "witnesses.js"
-    "editor.js" "form.js" "pickers.js" "tasks.js" "roll.js" "sentences.js"
+    "editor.js" "form.js" "pickers.js" "tasks.js" "roll.js" "output.js"
 };
 
 /// Returns the file for a request path: `/` is the page, and its parts are under `/page/`.

@@ -92,7 +92,7 @@ pub(super) fn check_route_allowed(
         )
     } else {
         (
-            "this console cannot create or edit groups",
+            "this console cannot create or edit groups, or read their output",
             "qctl console --edit",
         )
     };
@@ -118,6 +118,8 @@ fn required_right(method: &Method, path: &str, query: Option<&str>) -> Option<Ma
             // secrets. A node's power device has only the name of its password.
             ["config"] if query == Some("below=nodes") => Some(May::Look),
             ["config"] => is_plain(query?.strip_prefix("below=groups/")?).then_some(May::Look),
+            // A command may print secrets.
+            ["output"] => is_plain(query?.strip_prefix("group=")?).then_some(May::Administer),
             _ => None,
         },
         Method::POST => match parts.strip_prefix(&["dry-run"]).unwrap_or(&parts) {

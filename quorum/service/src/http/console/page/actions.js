@@ -6,6 +6,7 @@ import { isStale, picture, refresh } from './feed.js';
 import { forecast } from './forecast.js';
 import { faultOf, groupNamed, mayOperate } from './standing.js';
 import { addTask } from './tasks.js';
+import { staleNotice } from './verdict.js';
 import { capital, fullStop, quoted } from './words.js';
 
 /** As long as `qctl` waits for a change. */
@@ -31,7 +32,7 @@ const ofNode = (label, verb, effect) => ({
 
 const VERBS = {
   start: ofGroup('Start', 'start'),
-  stop: ofGroup('Stop', 'stop'),
+  stop: ofGroup('Stop', 'stop', (name) => `${name} stays stopped until it is started`),
   restart: ofGroup('Restart', 'restart'),
   move: ofGroup('Move', 'move'),
   hold: ofGroup('Hold', 'hold', (name) => `${name} is not checked, restarted or moved until the hold is ended`),
@@ -45,6 +46,12 @@ const VERBS = {
   resume: ofNode('Resume', 'resume', (name) => `${name} can run groups again`),
   'clear-node': ofNode('Clear', 'clear', (name) => `groups no longer avoid ${name}`),
   'start-cluster': { label: 'Start', path: () => '/cluster/start', words: () => ['cluster', 'start'] },
+  'unhold-cluster': {
+    label: 'Unhold',
+    effect: () => 'the cluster manages its groups again',
+    path: () => '/cluster/unhold',
+    words: () => ['cluster', 'unhold'],
+  },
 };
 
 const [dialog, to, reason, confirm, close] = ['', '-to', '-reason', '-confirm', '-close'].map((id) =>
@@ -109,7 +116,8 @@ async function plan(change) {
   try {
     const answer = await post(`/dry-run${change.path(change.name, change.resource)}`, bodyOf(change));
     const effect = change.effect?.(change.name, change.resource);
-    change.plan = { tone: 'unknown', lines: [forecast(answer, effect, change.name), ...(answer.remarks ?? [])] };
+    change.plan = { tone: 'unknown', lines: [forecast(answer, effect)], remarks: answer.remarks };
+    change.token = answer.premise?.token;
     if (change.isEdit) change.plan.differences = answer.changes;
   } catch (error) {
     const isRefused = REFUSED.includes(error.code) || [403, 413].includes(error.status);
@@ -128,7 +136,7 @@ const refusal = (word, { message, next }) => ({
 
 async function carryOut(change) {
   const waiter = `console-${Math.random().toString(36).slice(2)}`;
-  const body = { ...bodyOf(change), reason: reason.value.trim(), waiter };
+  const body = { ...bodyOf(change), reason: reason.value.trim(), waiter, if: change.token };
   change.isSent = true;
   addTask(change);
   showAction();
@@ -139,7 +147,7 @@ async function carryOut(change) {
   try {
     const { changed, result, remarks = [] } = await post(change.path(change.name, change.resource), body, WAIT_MS);
     const word = changed ? 'Done' : 'Unchanged';
-    change.result = { tone: 'good', lines: [fullStop(result ? `${word}: ${result}` : word), ...remarks] };
+    change.result = { tone: 'good', lines: [fullStop(result ? `${word}: ${result}` : word)], remarks };
   } catch (error) {
     const word =
       { none: 'Refused', done: 'The change is made, but' }[error.outcome] ??
@@ -162,11 +170,18 @@ function difference({ op, key, from, to }) {
   return h('li', {}, h('code', {}, `${sign} ${name}`, to != null && ` = ${to}`, was));
 }
 
-const note = ({ tone, lines, differences }) =>
+function remark(text) {
+  const warning = /^warning: (.*)/s.exec(text)?.[1];
+  if (!warning) return h('p', { class: 'output' }, capital(text));
+  return h('p', { class: 'output warn toned marked' }, `Warning: ${warning}`);
+}
+
+const note = ({ tone, lines, remarks = [], differences }) =>
   h(
     'div',
     { class: `note ${tone}` },
     lines.filter(Boolean).map((line) => h('p', { class: 'output' }, capital(line))),
+    remarks.map(remark),
     differences?.length > 0 && h('ul', { class: 'differences' }, differences.map(difference)),
   );
 
@@ -184,6 +199,8 @@ export function showAction(isOpening = false) {
   byId('action-back').hidden = !change.isEdit || Boolean(change.isSent && !change.result?.isRefused);
   confirm.classList.toggle('bad', Boolean(change.isRemoval));
   fill(byId('action-title'), title);
+  byId('action-stale').hidden = !isStale();
+  fill(byId('action-stale'), isStale() && staleNotice());
   fill(byId('action-plan'), note(planned ?? { tone: 'idle', lines: ['Planning…'] }));
   fill(byId('action-command'), commandLine(`qctl ${words.map(quoted).join(' ')}`));
   fill(

@@ -5,7 +5,7 @@ const SESSION = 'qctl-session';
 /** Why a request failed, as the service words it. `status` is 0 when nothing answered. */
 export class Refusal extends Error {
   constructor(status, { error = {}, login } = {}) {
-    super(error.message ?? 'the machine does not answer');
+    super(error.message ?? 'there was no answer');
     Object.assign(this, { status, login, code: error.code, next: error.next, outcome: error.outcome ?? 'unknown' });
   }
 }
@@ -34,8 +34,8 @@ async function send(path, body, withinMs) {
     // The service answers at its time limit with what it still waits for, so it gets a little longer.
     response = await fetch(path, { ...request, signal: AbortSignal.timeout(withinMs + 1000) });
     text = await response.text();
-  } catch {
-    throw new Refusal(0);
+  } catch (error) {
+    throw Object.assign(new Refusal(0), { isUnreachable: error.name !== 'TimeoutError' });
   }
   if (response.ok) return text;
   const isJson = response.headers.get('content-type')?.startsWith('application/json');

@@ -2,7 +2,7 @@
 
 import { get } from './api.js';
 import { h } from './dom.js';
-import { failingCheckOf } from './standing.js';
+import { factsOf } from './standing.js';
 import { count } from './words.js';
 
 /**
@@ -100,7 +100,7 @@ export function resourceRow(group, name, settings, control) {
   );
   return h(
     'li',
-    { class: failingCheckOf(group)?.resource === name ? 'warn' : tone, 'data-key': name },
+    { class: tone === 'good' && factsOf(group).fault?.resource === name ? 'warn' : tone, 'data-key': name },
     h(
       'div',
       { class: 'marked' },

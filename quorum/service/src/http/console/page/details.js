@@ -4,18 +4,20 @@ import { actionButton } from './actions.js';
 import { placementRules, readDefinition, resourceRow } from './definition.js';
 import { button, h } from './dom.js';
 import { addResource, editGroup, editResource } from './editor.js';
-import { picture } from './feed.js';
+import { isStale, picture } from './feed.js';
 import { copyLine } from './groups.js';
 import { groupHistory } from './outages.js';
-import { configuredName, mayEdit, parentOf, toneOf } from './standing.js';
+import { outputBlocks, readOutput } from './output.js';
+import { configuredName, factsOf, faultOf, mayEdit, parentOf, toneOf } from './standing.js';
 import { fullStop } from './words.js';
 
 /**
  * @typedef {import('./definition.js').Definition} Definition
+ * @typedef {import('./output.js').Output} Output
  * @typedef {{state: string, node?: string, next?: string, obstacles: Record<string, string>}} Place
  */
 
-/** @type {{status?: object, isBusy?: boolean, definition?: Definition, error?: string}} */
+/** @type {{status?: object, isBusy?: boolean, definition?: Definition, outputs?: Output[], error?: string}} */
 let loaded = {};
 
 /** Discards the definition that the previous dialog has read. */
@@ -23,17 +25,21 @@ export function resetDetails() {
   loaded = {};
 }
 
+/** @param {import('./definition.js').Group & Place} group */
+const hasFault = (group) => group.state === 'failed' || Boolean(faultOf(group) ?? factsOf(group).fault);
+
 /**
- * Reads the group's definition once for each status.
- * @param {string} name
+ * Reads the group's definition, and the output of its failures, once for each status.
+ * @param {import('./definition.js').Group & Place} group
  * @param {() => void} redraw
  */
-async function load(name, redraw) {
+async function load(group, redraw) {
   const own = loaded;
   if (own.isBusy || own.status === picture.status) return;
   Object.assign(own, { isBusy: true, status: picture.status });
   try {
-    Object.assign(own, { definition: await readDefinition(name), error: undefined });
+    Object.assign(own, { definition: await readDefinition(configuredName(group.name)), error: undefined });
+    if (hasFault(group)) own.outputs = await readOutput(group.name);
   } catch (error) {
     own.error = error.message;
   }
@@ -93,8 +99,9 @@ function historyOf(name) {
 export function groupDetails(group, redraw) {
   const { name, node, next } = group;
   const configured = configuredName(name);
-  load(configured, redraw);
-  const { definition, error } = loaded;
+  load(group, redraw);
+  const { definition, outputs = [], error } = loaded;
+  const printed = hasFault(group) ? outputBlocks(name, outputs) : [];
   /** @type {(label: string, fullLabel: string, open: () => void) => HTMLElement | false} */
   const editButton = (label, fullLabel, open) =>
     mayEdit() &&
@@ -105,24 +112,25 @@ export function groupDetails(group, redraw) {
     return resourceRow(group, one, settings, editButton('Edit', `Edit ${configured}.${one}`, edit));
   });
   const copies = picture.copies.filter((copy) => copy.group === name);
-  const otherwise = parentOf(name) ? 'this instance stops' : 'it has nowhere to go';
+  const otherwise = parentOf(name) ? 'this instance stops' : 'it does not fail over';
   const failover = `If ${node} fails, ${next ? `it starts on ${next}` : otherwise}.`;
   return [
     h('p', { class: 'description' }, definition?.settings.description),
     h(
       'div',
-      { class: `note ${toneOf(group)}` },
+      { class: `note ${isStale() ? 'unknown' : toneOf(group)}` },
       h('p', { class: 'output' }, fullStop(`${name} ${group.why}`), group.state === 'online' && ` ${failover}`),
       Object.entries(group.obstacles).map(([other, why]) =>
         h('p', { class: 'small' }, fullStop(`${other} ${why}`)),
       ),
     ),
+    printed.length > 0 && section('Output', false, printed),
     instancesSection(configured),
     section(
       'Resources',
       editButton('Add', 'Add a resource', () => addResource(configured)),
       h('ul', { class: 'resources' }, resources),
-      remark(error && `The checks and settings could not be read: ${error}.`),
+      remark(error && `The settings or the output could not be read: ${error}.`),
     ),
     section(
       'Settings',

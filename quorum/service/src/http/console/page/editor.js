@@ -101,7 +101,7 @@ const assignments = (settings) =>
  */
 function checkName(name) {
   if (/^[A-Za-z0-9][\w.-]*$/.test(name)) return;
-  throw new InputError('A name begins with a letter or digit, and can also contain “-”, “_” and “.”.');
+  throw new InputError('A name begins with one of A–Z, a–z and 0–9, and can also contain “-”, “_” and “.”.');
 }
 
 /**

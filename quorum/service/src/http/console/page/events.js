@@ -1,6 +1,5 @@
 // The latest events of the node that answers.
 
-import { withOwnName } from './sentences.js';
 import { byId, fill, h } from './dom.js';
 import { picture } from './feed.js';
 import { withShortNames } from './witnesses.js';
@@ -29,7 +28,7 @@ export function showEvents() {
 /** Names the node that wrote an event, since the page can switch nodes. An operator's words stay as typed. */
 function textOf({ text, isPerson }) {
   if (isPerson) return text;
-  return withOwnName(withShortNames(text), picture.status.seen_by);
+  return withShortNames(text).replace(/\bthis (node|machine)\b/g, () => picture.status.seen_by);
 }
 
 export function eventLine(event) {

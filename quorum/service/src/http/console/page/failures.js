@@ -1,9 +1,9 @@
 // What the next failure would do, by the planner that would handle it.
 
-import { quorumLossOf } from './sentences.js';
 import { button, byId, fill, h } from './dom.js';
 import { picture } from './feed.js';
 import { configuredName, parentOf } from './standing.js';
+import { withShortNames } from './witnesses.js';
 import { clip, count, names, span, verb } from './words.js';
 
 const SHOWN_MAX = 6;
@@ -95,7 +95,7 @@ function outcomes(fates) {
       'p',
       { class: 'toned' },
       `${namesOf(some)} ${goDown(some)}`,
-      why && `: ${quorumLossOf(why) ?? `${verb(some, 'it', 'each')} ${clip(why, 160)}`}`,
+      why && `: ${verb(some, 'it', 'each')} ${clip(withShortNames(why), 160)}`,
     ),
   );
   const moves = [...moved].map(([to, some]) => {

@@ -5,7 +5,7 @@
 
 import { get, getLines } from './api.js';
 import { EVENTS_MAX, History } from './history.js';
-import { now, setNodeTime } from './words.js';
+import { setNodeTime } from './words.js';
 
 const PULSE_MS = 500;
 /** A hidden tab only keeps its title and its icon current. */
@@ -14,8 +14,6 @@ const HIDDEN_PULSE_MS = 5000;
 const STATUS_AGE_MAX_MS = 15_000;
 /** After this long without an answer the picture is shown as old. */
 const STALE_MS = 3000;
-/** Times are shown to the minute, so a change within a gap of this length counts as seen. */
-const WATCHED_GAP_MAX_MS = 20_000;
 
 export const picture = {
   who: null,
@@ -40,8 +38,6 @@ export const picture = {
   /** When the status was last known to be current, by `Date.now()`, and why it is not known now. */
   confirmedAt: 0,
   error: null,
-  /** The changes of groups that this page has watched happen. */
-  watched: new Map(),
 };
 
 let changed = () => {};
@@ -86,7 +82,6 @@ const readStatus = job(1, async () => {
   );
   picture.hostedDisks = isHosted ? ((await get('/hosted-disks').catch(() => null))?.disks ?? picture.hostedDisks) : [];
   picture.nodeSettings = await get('/config?below=nodes').catch(() => picture.nodeSettings);
-  watch(status, asked);
   [picture.status, picture.confirmedAt, statusAt, statusStamp] = [status, asked, asked, before];
   askedAt = 0;
   readRoll();
@@ -128,18 +123,6 @@ const readPlans = job(3, async () => {
   [picture.plans, picture.isPlanning, plannedStatus] = [failures, false, status];
   picture.plannedPosition = status.position;
 });
-
-/** Notes when groups go up or down. After a long gap in the answers only the events can say when that was. */
-function watch(status, asked) {
-  const gap = asked - picture.confirmedAt;
-  const when = gap < WATCHED_GAP_MAX_MS ? { since: now() } : { notBefore: picture.status ? now() - gap : 0 };
-  const entries = status.groups.map((group) => {
-    const how = group.state === 'online' ? `on ${group.node}` : group.wanted ? 'down' : 'stopped';
-    const known = picture.watched.get(group.name);
-    return [group.name, known?.how === how ? known : { how, ...when }];
-  });
-  picture.watched = new Map(entries);
-}
 
 async function beat() {
   const asked = Date.now();

@@ -2,14 +2,14 @@
 // A parent has one row, which contains those of its instances.
 
 import { actionButton } from './actions.js';
-import { withoutIs } from './sentences.js';
 import { outline } from './definition.js';
 import { button, byId, fill, h } from './dom.js';
 import { picture } from './feed.js';
+import { lastOutage } from './outages.js';
 import { hasCard } from './problems.js';
-import { configuredName, factsOf, faultOf, parentOf, sinceOf, toneOf, whatAbout } from './standing.js';
+import { conditionTone, configuredName, downSince, factsOf, faultOf, parentOf, toneOf } from './standing.js';
 import { openWhy } from './why.js';
-import { clip, clock, count, sinceText, statementAndDetails, withoutLog } from './words.js';
+import { clip, clock, count, statementAndDetails, withoutIs, withoutLog } from './words.js';
 
 const PAGE = 25;
 const RANK = { bad: 0, warn: 1, good: 2, idle: 2 };
@@ -71,11 +71,10 @@ function entriesOf({ groups, parents = {} }) {
   return [...members].map(([name, own]) => ({ name, members: own, parent: parentOf(name) }));
 }
 
-/** The worst colour among the members. */
-function entryTone({ members, parent }) {
-  const tones = members.map(toneOf);
-  if (parent?.halted_by) tones.push('warn');
-  return ['bad', 'warn', 'good'].find((tone) => tones.includes(tone)) ?? (parent?.wanted ? 'bad' : 'idle');
+/** The worst colour of a parent and its members. */
+function entryTone({ name, members, parent }) {
+  const tones = [conditionTone(name), ...members.map(toneOf)];
+  return ['bad', 'warn', 'good'].find((tone) => tones.includes(tone)) ?? (parent?.wanted ? 'warn' : 'idle');
 }
 
 function filter() {
@@ -154,9 +153,8 @@ const nameCell = (name, outlined, isHeld) =>
 function row(group) {
   const { name } = group;
   const tone = toneOf(group);
-  const { fault, stopped_main: stopped } = factsOf(group);
-  const isImpaired = group.state === 'online' && (fault || stopped);
-  const whole = group.state === 'failed' ? `failed: ${whatAbout(group)}` : withoutIs(group.why);
+  const since = downSince(group);
+  const whole = withoutIs(group.why);
   const state = hasCard(name) ? statementAndDetails(whole)[0] : withoutLog(whole);
   const how =
     group.wanted || group.state !== 'stopped' || Object.hasOwn(group.obstacles, name.split('@')[1])
@@ -174,10 +172,10 @@ function row(group) {
         {},
         h('span', { class: RANK[tone] < RANK.good && 'toned' }, clip(how, 200)),
         ' ',
-        h('time', { class: 'faint' }, !isImpaired && sinceText(sinceOf(group)).trim()),
+        since && h('time', { class: 'faint' }, `· down since ${clock(since)}`),
       ),
       picture.copies.filter((copy) => copy.group === name).map(copyLine),
-      lastMove(name),
+      lastOutage(picture.outages?.find((one) => one.name === name)),
     ),
     h(
       'div',
@@ -200,19 +198,6 @@ export function copyLine(copy) {
   const remarks = new Set([copy.why, ...(copy.faults ?? []), ...(copy.warnings ?? [])].filter(Boolean));
   const text = [facts.filter(Boolean).join(', '), ...remarks].join('; ');
   return h('p', { class: 'faint small' }, `copy on ${copy.node}: ${clip(text, 300)}`);
-}
-
-function lastMove(name) {
-  const move = picture.history.of(name).lastMove;
-  return (
-    move &&
-    h(
-      'p',
-      { class: 'faint small' },
-      `moved from ${move.from} to ${move.to} at ${clock(move.at)}`,
-      move.why && ` (${clip(move.why, 120)})`,
-    )
-  );
 }
 
 /** What can be done with a group as it stands. */

@@ -41,7 +41,7 @@ function draw() {
   const { status, who } = picture;
   drawnAt = performance.now();
   showVerdict();
-  byId('page').className = status ? (isStale() ? 'stale' : '') : 'empty';
+  document.body.className = status ? (isStale() ? 'stale' : '') : 'empty';
   byId('logout').hidden = !who;
   byId('create').hidden = !mayEdit();
   fill(byId('who'), who && [who.name, rightsOf(who)].filter(Boolean).join(' · '));

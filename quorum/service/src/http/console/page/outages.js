@@ -121,6 +121,16 @@ export function groupHistory(history) {
 }
 
 /**
+ * Builds a line about a group's last interruption, once that is over.
+ * @param {GroupHistory} [history]
+ */
+export function lastOutage(history) {
+  const last = history?.entries.at(-1);
+  if (!last || last.ongoing) return false;
+  return h('p', { class: 'faint small' }, `${clock(startOf(last))}, ${lengthText(last)}: ${clip(last.cause, 120)}`);
+}
+
+/**
  * Returns the unplanned outages of all groups, oldest first and merged by cause.
  * @param {GroupHistory[]} histories
  * @param {number} begin

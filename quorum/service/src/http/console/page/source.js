@@ -14,7 +14,7 @@ export function showSource() {
   const marked = (tone, text) => h('span', { class: `marked ${tone} ${tone === 'good' ? '' : 'toned'}` }, text);
   fill(
     byId('source'),
-    marked(isStale() ? 'bad' : 'good', `Answered by ${own}, ${age < 1500 ? 'just now' : `${span(age)} ago`}`),
+    marked(isStale() ? 'unknown' : 'good', `Answered by ${own}, ${age < 1500 ? 'just now' : `${span(age)} ago`}`),
     !isStale() &&
       (contact
         ? h('span', {}, contact)

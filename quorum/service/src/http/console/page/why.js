@@ -4,9 +4,10 @@ import { actionButton } from './actions.js';
 import { groupDetails, resetDetails } from './details.js';
 import { button, byId, commandLine, fill, h } from './dom.js';
 import { eventLine } from './events.js';
-import { picture } from './feed.js';
+import { isStale, picture } from './feed.js';
 import { verbsOf } from './groups.js';
 import { faultOf, groupNamed } from './standing.js';
+import { staleNotice } from './verdict.js';
 
 const SHOWN_MAX = 12;
 
@@ -56,6 +57,7 @@ export function showWhy() {
       'div',
       {},
       h('h2', { id: 'why-title', tabindex: '-1' }, subject.disk ? 'The quorum disk' : name),
+      isStale() && h('p', { class: 'note unknown', role: 'alert', 'data-key': 'stale' }, staleNotice()),
       group ? groupDetails(group, showWhy) : h('p', { class: 'note' }, ofOther()),
       h(
         'div',

@@ -20,8 +20,6 @@ export function clock(time, { seconds = false } = {}) {
   return day + (seconds ? SECOND : MINUTE).format(time);
 }
 
-export const sinceText = (time) => (time ? ` since ${clock(time)}` : '');
-
 export function span(ms) {
   if (ms < 1000) return `${Math.max(1, Number(ms.toPrecision(1)))} ms`;
   if (ms < 60_000) return `${Math.round(ms / 1000)} s`;
@@ -37,6 +35,9 @@ export const clip = (text, most) => (text.length > most ? `${text.slice(0, most 
 /** A reason without the log or the output that it quotes, which begins on its second line. */
 export const withoutLog = (text) => text.trimEnd().replace(/(?:; [^;\n]*)?:?\n.*/s, '…');
 export const fullStop = (text) => (/[.…?!]$/.test(text) ? text : `${text}.`);
+
+/** Shortens a predicate for a table: "is online on a" becomes "online on a". */
+export const withoutIs = (text) => text.replace(/^is /, '');
 
 /** Begins a sentence of the service with a capital, unless it begins with a name. */
 export const capital = (text) =>
