@@ -5,6 +5,9 @@ use crate::database::{Database, Value};
 use crate::wire;
 use minicbor::{Decode, Encode};
 
+/// How long a group must run between two outages to count as having recovered, in milliseconds.
+const RECOVERY_MS_MIN: u64 = 5000;
+
 /// The history of one group. Entries are dropped by size and never by date, so a wrong clock cannot
 /// erase them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -100,6 +103,19 @@ impl Ledger {
     #[must_use]
     pub fn entries(&self) -> &[Entry] {
         &self.entries
+    }
+
+    /// Returns since when a group is down whose present outage began at `start_ms`. A program that
+    /// exits right after each start is online for moments, and those are no recovery.
+    #[must_use]
+    pub fn down_since(&self, mut start_ms: u64) -> u64 {
+        for entry in self.entries.iter().rev() {
+            if entry.kind.is_planned() || entry.end_ms() + RECOVERY_MS_MIN <= start_ms {
+                break;
+            }
+            start_ms = start_ms.min(entry.start_ms);
+        }
+        start_ms
     }
 
     /// Returns the entries that the last transaction added.

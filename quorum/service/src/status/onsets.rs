@@ -3,6 +3,8 @@
 use crate::base::conditions::Condition;
 use quorum_core::Instant;
 use quorum_core::conditions::{Kind, Subject, Truth};
+use quorum_core::database::Database;
+use quorum_core::history::Ledger;
 use quorum_core::node::Now;
 use quorum_net::hosted::lock;
 use std::collections::HashMap;
@@ -60,6 +62,15 @@ impl Onsets {
                 assessed_at: now.at,
                 since_ms,
             };
+        }
+    }
+}
+
+/// Dates the groups that are down from before their failed starts, each of which ended an outage.
+pub(super) fn skip_failed_starts(conditions: &mut [Condition], database: &Database) {
+    for one in conditions {
+        if let (Kind::GroupDown | Kind::InstanceDown, Some(start_ms)) = (one.kind, one.since_ms) {
+            one.since_ms = Some(Ledger::of(database, one.subject.name()).down_since(start_ms));
         }
     }
 }

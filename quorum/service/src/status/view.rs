@@ -87,6 +87,7 @@ pub(super) fn assess(
         }
         on_group(group);
     }
+    super::onsets::skip_failed_starts(&mut found, node.replica().database());
     super::instances::assess_parents(node, now, &serving, &mut found);
     found.extend(views.broken.iter().map(|value| {
         let (key, why) = (value.key.clone(), value.why.clone());
