@@ -45,6 +45,9 @@ TIME_SEARCH = """(() => {
 # Asks for a change without a button, and returns the status of the answer.
 STOP_WEB = "import('/page/api.js').then((api) => api.post('/groups/web/stop', {})).then(() => 200, (refusal) => refusal.status)"
 
+# The same for the output of a failed command.
+READ_OUTPUT = "import('/page/api.js').then((api) => api.get('/output?group=app')).then(() => 200, (refusal) => refusal.status)"
+
 # Gives web an address and a replicated database with a password, which the machines of this lab cannot run.
 ADDRESS_AND_COPY = """
 const real = fetch;
