@@ -25,5 +25,3 @@ export function witnesses() {
       return { name: host, role, address: name.replace(HOSTED_DISK, '$2'), state };
     });
 }
-
-export const lostWitnesses = () => witnesses().filter((one) => one.state === 'unreachable');
