@@ -13,6 +13,8 @@ mod keeper;
 #[path = "common/lateness.rs"]
 mod lateness;
 mod log;
+#[path = "fixtures/namespace.rs"]
+mod namespace;
 #[path = "common/processes.rs"]
 mod processes;
 #[cfg(feature = "cluster")]

@@ -4,11 +4,13 @@
 //! minute without activity. An overloaded machine is distinguished from a real failure (see
 //! [`lateness`]).
 
+mod address;
 mod bad_input;
 mod closed;
 mod command;
 mod exclusion;
 mod hand_over;
+mod health;
 mod history;
 mod host;
 mod losing;

@@ -4,6 +4,7 @@ use crate::common::exit::{Exit, Failure};
 use clap::Parser;
 use quorum_arbiter::keeper::{ROLE, guard};
 use quorum_arbiter::process::roles::{KeeperRole, RoleError, run_guard};
+use quorum_host::address::marker;
 use std::ffi::OsString;
 
 /// The role in which the toolkit starts itself.
@@ -29,8 +30,7 @@ impl Role {
     pub(crate) fn run(self) -> Result<Exit, Failure> {
         match self {
             Self::Keeper(keeper) => Ok(keeper.run()?),
-            // The command of `arbitrate` has only processes.
-            Self::Guard => Ok(run_guard(|_| true)?),
+            Self::Guard => Ok(run_guard(|file| marker::silence(file).unwrap_or(true))?),
         }
     }
 }

@@ -1,8 +1,11 @@
-//! The Linux host, as both the toolkit and the cluster use it: its block devices and its mounts.
+//! The Linux host, as both the toolkit and the cluster use it: its block devices, mounts and
+//! addresses.
 //!
 //! Nothing here knows who owns a disk. The callers decide when a host may mount or must stop.
 
+pub mod address;
 pub mod btrfs;
+pub mod clock;
 pub mod conflict;
 pub mod content;
 pub mod delegation;
@@ -12,8 +15,12 @@ pub mod mount_calls;
 pub mod mounting;
 pub mod mounts;
 pub mod multipath;
+pub mod netlink;
 pub mod open_files;
 pub mod pinned;
 pub mod shutdown;
 pub mod stack;
 pub mod tools;
+mod trouble;
+
+pub use trouble::{Outcome, Trouble};

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`arbitration`] | challenge and defence, under persistent reservations and SCSI-2 |
 //! | [`tenancy`] | a node's work on the disk, between winning it and giving it up |
+//! | [`health_check`] | when a service is checked, and when it counts as sick |
 //! | [`times`] | why each wait has its length |
 //! | [`ids`] | what identifies a contender |
 //!
@@ -15,6 +16,7 @@
 
 pub mod arbitration;
 mod guards;
+pub mod health_check;
 pub mod ids;
 mod instant;
 mod machine;

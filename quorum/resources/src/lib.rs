@@ -7,7 +7,6 @@ pub mod fence_agent;
 pub mod kinds;
 pub mod launch;
 pub mod monitor;
-mod netlink;
 pub mod secrets;
 pub mod unfenced;
 pub mod watchdog;

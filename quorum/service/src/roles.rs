@@ -11,6 +11,7 @@ use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::keeper;
 use quorum_arbiter::keeper::{guard, template};
 use quorum_arbiter::process::roles::{KeeperRole, RoleError, io_failure, run_guard};
+use quorum_host::address::marker;
 use quorum_resources::kinds::{CANNOT_RUN_HERE, worker};
 use quorum_resources::monitor::{self, Monitor, Settings, end_everything};
 use quorum_resources::{check_program, launch, watchdog};
@@ -109,7 +110,9 @@ impl Role {
     pub fn run(self) -> Result<Exit, RoleError> {
         match self {
             Self::Keeper(args) => args.run(),
-            Self::Guard => run_guard(monitor::outside::silence_for_guard),
+            Self::Guard => run_guard(|file| {
+                marker::silence(file).unwrap_or_else(|| monitor::outside::silence_for_guard(file))
+            }),
             Self::Template(socket) => template::serve(socket)
                 .map(|()| Exit::Done)
                 .map_err(|error| io_failure("cannot supervise the command", &error)),

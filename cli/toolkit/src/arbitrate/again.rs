@@ -22,6 +22,13 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between two checks of whether the pause and the cleanup are over, in milliseconds.
 const POLL_INTERVAL_MS: u8 = 50;
 
+/// The pause after the second sick term in a row. It doubles with each further one.
+const SICK_PAUSE_FIRST: Duration = Duration::from_secs(5);
+const SICK_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// The length of a term after which earlier sick terms no longer count.
+const SICKNESS_EXPIRY: Duration = Duration::from_mins(10);
+
 /// The variable that carries [`Previous`] as JSON.
 const VARIABLE: &str = "QCTL_AGAIN";
 
@@ -34,6 +41,8 @@ struct Previous {
     code: u8,
     /// The unique name of the disk, once an attempt has contended for it.
     disk: Option<String>,
+    /// The number of recent terms that ended because the service was sick.
+    sick_terms: u32,
 }
 
 impl Previous {
@@ -50,6 +59,8 @@ pub(super) struct Attempt {
     pub(super) again_in: Option<Duration>,
     /// The unique name of the disk, if it is known.
     pub(super) disk: Option<String>,
+    /// The number of recent terms that ended because the service was sick.
+    pub(super) sick_terms: u32,
 }
 
 impl Attempt {
@@ -66,6 +77,7 @@ impl Attempt {
             result: Err(failure),
             again_in: is_retried.then_some(RETRY_INTERVAL),
             disk: known_disk(),
+            sick_terms: count_sick_terms(false, Duration::ZERO),
         }
     }
 
@@ -93,6 +105,7 @@ impl Attempt {
         Err(execute_again(
             self.result.unwrap_or_else(|failure| failure.exit),
             self.disk,
+            self.sick_terms,
         ))
     }
 }
@@ -123,6 +136,22 @@ pub(super) fn may_pass(exit: Exit) -> bool {
     }
 }
 
+/// Returns the number of recent sick terms, after an attempt that has owned the disk for `owned`.
+pub(super) fn count_sick_terms(is_sick: bool, owned: Duration) -> u32 {
+    let previous = Previous::read().filter(|_| owned < SICKNESS_EXPIRY);
+    previous
+        .map_or(0, |it| it.sick_terms)
+        .saturating_add(is_sick.into())
+}
+
+/// Returns the further pause that keeps a service from bouncing if it is sick on every host.
+pub(super) fn pause_after_sickness(is_sick: bool, sick_terms: u32) -> Duration {
+    let repeats = sick_terms.checked_sub(2).filter(|_| is_sick);
+    repeats.map_or(Duration::ZERO, |repeats| {
+        SICK_PAUSE_MAX.min(SICK_PAUSE_FIRST.saturating_mul(2_u32.saturating_pow(repeats)))
+    })
+}
+
 fn previous_code() -> Option<u8> {
     Some(Previous::read()?.code)
 }
@@ -133,11 +162,12 @@ pub(super) fn known_disk() -> Option<String> {
 }
 
 /// Executes this same program, even if an upgrade has replaced its file.
-fn execute_again(exit: Exit, disk: Option<String>) -> Failure {
+fn execute_again(exit: Exit, disk: Option<String>, sick_terms: u32) -> Failure {
     let previous = serde_json::json!(Previous {
         pid: std::process::id(),
         code: exit.code(),
         disk,
+        sick_terms,
     });
     let c_string = |text: OsString| CString::new(text.into_vec()).ok();
     let arguments: Vec<_> = std::env::args_os().filter_map(c_string).collect();

@@ -383,7 +383,7 @@ events! {
         failed: bool,
         /// Whether the takeover would fail. It survives the failure of some paths.
         would_fail: bool,
-        /// The step: `read-state`, `read`, `writable`, `write`, `change` or `mount`.
+        /// The step: `read-state`, `read`, `writable`, `write`, `change`, `mount` or `address`.
         step: String,
         /// The name of the path, or null if the cause concerns the whole disk.
         path: Option<String>,
@@ -532,6 +532,24 @@ events! {
         /// A description, with the cause and the cure while the protection is off.
         words: String,
     } => line("freezing", if *active { HEALTHY_STYLE } else { WARNING_STYLE }, words);
+
+    /// This host has taken or given up the address of `--address`.
+    Address {
+        /// The IP address.
+        address: String,
+        /// Whether this host now has it.
+        present: bool,
+    } => line("address", PLAIN_STYLE, format!("{address} is {}", if *present { "added and announced" } else { "removed" }));
+
+    /// The result of a health check has changed.
+    Health {
+        /// `command` for `--check`, or `address`.
+        subject: String,
+        /// Whether the check passes.
+        passing: bool,
+        /// A description, with the reason of a failure.
+        words: String,
+    } => line("health", if *passing { HEALTHY_STYLE } else { WARNING_STYLE }, format!("the {subject}: {words}"));
 
     /// TERM was sent to the command.
     CommandTerminating {

@@ -61,6 +61,8 @@ struct State {
     /// The nodes of this cluster whose keys were removed, and when.
     challengers: BTreeMap<u8, u64>,
     paths: BTreeMap<u16, bool>,
+    /// Whether each health check has passed last.
+    checks: BTreeMap<String, bool>,
 }
 
 impl LiveStatus {
@@ -123,6 +125,11 @@ impl LiveStatus {
                 state.rounds.add(span);
             }
             What::RoundFailed { .. } => state.failed_rounds += 1,
+            What::Health {
+                subject, passing, ..
+            } => {
+                state.checks.insert(subject.clone(), *passing);
+            }
             What::Taken => state.takes += 1,
             What::Lost { .. } => state.lost_races += 1,
             What::Stalled { .. } => state.stalls += 1,
@@ -207,6 +214,11 @@ impl LiveStatus {
             "qctl_command_frozen",
             "1 while the command is frozen, because ownership of the disk is unconfirmed.",
             &[(disk, is(Stage::Frozen))],
+        );
+        page.gauge(
+            "qctl_health_check_failing",
+            "1 while the command or its address does not pass its health check.",
+            &[(disk, f64::from(state.checks.values().any(|passes| !passes)))],
         );
         let verdict = (state.stage == Stage::Contending).then(|| presence.takeover.name());
         let labels = Takeover::NAMES.map(|name| [disk, &[("verdict", name)]].concat());

@@ -4,6 +4,7 @@
 //! * [`node_number`]: the default of `--node`.
 //! * [`session`]: the main loop, which feeds events to `Tenancy` and executes its outputs.
 //! * [`again`], [`signals`]: the next attempt after a loss (`--again`), and what prevents it.
+//! * [`address`], [`health`]: the command's floating address and its health check.
 //! * [`mount`]: the file system that the owner mounts (`--mount`).
 //! * [`site`], [`command_record`]: what the next start needs to clean up after a kill.
 //! * [`quorum_log`]: the log that the owner claims and parks in (`--log`).
@@ -18,12 +19,14 @@
 //! * [`live_status`]: the current state, for metrics and other local programs.
 //! * [`systemd`]: notifications to the service manager.
 
+mod address;
 mod again;
 mod command_record;
 mod erasing;
 mod event_text;
 mod events;
 mod eviction;
+mod health;
 mod live_status;
 mod log_placement;
 mod log_verifier;
@@ -77,6 +80,8 @@ Examples:
       take the disk and keep it until Ctrl-C
   qctl arbitrate --again /dev/sdb -- /usr/local/bin/db-server
       run a server on whichever node owns the disk
+  qctl arbitrate --again --address 10.0.0.50/24 --check db-ping /dev/sdb -- db
+      the same, with an address that follows the server, and a health check
   qctl arbitrate --again --freeze-for 90s /dev/sdb -- db-server
       the same, and keep its process while the array pauses
   qctl arbitrate --again --log disk /dev/sdb -- db-server
@@ -99,10 +104,11 @@ for a parked disk ten times per defend interval, and immediately on SIGUSR1.
 Exit status:
   0    stopped cleanly
   24   another node holds the disk
+  36   CMD was stopped because --check kept failing, or its address was lost
   106  this node was the owner and lost the disk
   107  nothing was started because the disk is in use on this host (mounted
        here or in a container, used for swap, or held), or does not protect
-       the device of --mount
+       the device of --mount, or because --address is in use or unusable
   112  the disk was not released because the --mount file system could not be
        unmounted, or is still mounted in a container
   113  the disk belongs to another cluster
@@ -186,6 +192,10 @@ pub(crate) struct Args {
     /// still write to the file system, and destroy the next owner's data
     #[arg(long, requires = "mount")]
     accept_unfenced_mount: bool,
+    #[command(flatten)]
+    floating: address::AddressArgs,
+    #[command(flatten)]
+    health: health::CheckArgs,
     /// Time between TERM and KILL when CMD is stopped. Capped by the timings when the disk is lost
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::common::args::parse_duration)]
     grace: Duration,
@@ -233,6 +243,9 @@ impl Args {
         if self.mount.is_some() {
             return program::reject_empty_command(&self.command);
         }
+        if let Some(check) = &self.health.check {
+            program::check_program_runnable(&[check.name.clone().into()])?;
+        }
         program::check_program_runnable(&self.command)
     }
 
@@ -260,6 +273,9 @@ impl Args {
         if self.check_options {
             return option_check::run(&self, context);
         }
+        if self.floating.clean_up {
+            return address::clean_up(&self).map(|()| Exit::Done);
+        }
         // Block signals first so that all threads inherit the mask. Opening a disk may start a
         // thread.
         let signals = Arc::new(session::block_signals()?);
@@ -276,18 +292,26 @@ impl Args {
 
     /// Contends for the disk, and runs at most one term.
     fn attempt(&self, signals: &Arc<Signals>, context: &mut Context) -> Result<Attempt, Failure> {
+        let address = address::Address::of(self)?;
+        if let Some(address) = &address {
+            address::clean_up(self)?;
+            address
+                .rehearse()
+                .map_err(|why| address::unusable_error(&why))?;
+        }
         let status = Arc::new(LiveStatus::default());
         let metrics = self.serve_metrics(&status)?;
         let mut setup = ServiceManager::from_env().pinging(|| setup::setup(self, context))?;
         setup.remarks.extend(metrics);
         let proof = Arc::clone(&setup.exclusion);
         let config = setup.settings.config.clone();
-        let ended = session::run(self, setup, &status, signals, context);
+        let ended = session::run(self, (setup, address), &status, signals, context);
         if proof.get() == Some(&Exclusion::Disproven) {
             return Ok(Attempt {
                 result: Err(crate::disk::exclusion::refusal(&self.disk)),
                 again_in: None,
                 disk: None,
+                sick_terms: 0,
             });
         }
         let mut ended = ended?;

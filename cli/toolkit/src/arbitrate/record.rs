@@ -247,6 +247,15 @@ mod tests {
             },
             What::CommandFrozen,
             What::CommandThawed,
+            What::Address {
+                address: "10.0.0.50".to_owned(),
+                present: true,
+            },
+            What::Health {
+                subject: "command".to_owned(),
+                passing: false,
+                words: text(),
+            },
             What::Rehearsal {
                 failed: true,
                 would_fail: true,

@@ -6,11 +6,11 @@
 
 use super::alarm::Alarm;
 use super::requests::Requests;
-use crate::host::netlink;
 use crate::host::realtime::{STACK_BYTES, make_thread_urgent, throttle_if_busy};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{NetlinkAddr, SockProtocol, recvfrom};
+use quorum_host::netlink;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::sync::atomic::Ordering;

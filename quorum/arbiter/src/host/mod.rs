@@ -3,20 +3,16 @@
 //! | file | provides |
 //! |---|---|
 //! | `boot` | the identifier of the current boot |
-//! | [`clock`] | a clock that includes time in suspend |
 //! | [`random`] | random numbers from the kernel |
 //! | [`realtime`] | real-time priority and locked memory |
 //! | `panics` | aborting the process when a thread panics |
-//! | `netlink` | the kernel's broadcast events |
 //! | [`places`] | the state and runtime directories |
 //! | `node_files` | a node's directories, and the name of its quorum disk |
 //! | [`watchdog`] | a reset of the machine as the last resort |
 
 mod boot;
-pub(crate) mod clock;
 pub mod epoch_file;
 pub mod files;
-pub mod netlink;
 #[cfg(feature = "cluster")]
 pub mod node_files;
 pub mod panics;
@@ -30,6 +26,6 @@ pub mod wall_clock;
 pub(crate) mod watchdog;
 
 pub use boot::{boot_id, firmware_uuid};
-pub use clock::now;
 pub use places::{confined_runtime_dir, host_files, runtime_dir, state_dir};
+pub use quorum_host::clock::now;
 pub use watchdog::{WatchdogError, WatchdogOptions, calls as watchdog_calls};

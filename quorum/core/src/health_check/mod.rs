@@ -10,14 +10,13 @@
 //! resource. A [`Tally`] schedules and counts the attempts of one check. The two are separate so
 //! that a check that keeps passing never wakes the node's thread.
 
-mod tally;
-
 pub(crate) use crate::views::health_check::CHECK_OPTIONS;
 pub use crate::views::health_check::{HealthCheck, HttpTarget, Statuses, Target, is_check_setting};
-pub use tally::{Attempt, Tally};
+pub use quorum_protocol::health_check::{Attempt, Readiness, Tally, Verdict};
 
 use crate::Instant;
 use crate::unit::Unit;
+use quorum_protocol::health_check::Limits;
 use std::time::Duration;
 
 /// The prefix of an online resource's status message while its check fails.
@@ -25,17 +24,6 @@ pub const FAILING_PREFIX: &str = "its health check is failing: ";
 
 /// The prefix of a started resource's status message before its check has passed.
 pub(crate) const WAITING_PREFIX: &str = "waiting for its health check: ";
-
-/// Whether a running resource has passed its check. The driver stores this across service restarts.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Readiness {
-    /// The resource is starting, and goes online at the first pass.
-    Awaited,
-    /// The resource is online, and has yet to pass a check that was added or changed since.
-    Unproven,
-    /// The resource has passed the check with this [digest](HealthCheck::digest).
-    Passed(u32),
-}
 
 /// A check that the driver must run until further notice.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -48,20 +36,18 @@ pub struct Watch {
     pub readiness: Readiness,
 }
 
-/// A change in the result of a check. No reason contains a response body or a program's output.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum Verdict {
-    /// The check passes.
-    Passing,
-    /// The check is failing for this reason, but not yet for long enough to fail the resource.
-    Failing(String),
-    /// The check has exceeded its limits. This is the last verdict of a watch.
-    Exhausted {
-        /// The reason.
-        why: String,
-        /// When the first of the failed attempts began.
-        since: Instant,
-    },
+impl Watch {
+    /// Begins to schedule and count the attempts.
+    #[must_use]
+    pub fn tally(&self, now: Instant) -> Tally {
+        let limits = Limits {
+            interval: self.check.interval,
+            timeout: self.check.timeout,
+            failures: self.check.failures,
+            start_within: self.check.start_within,
+        };
+        Tally::new(now, limits, self.readiness, self.serial)
+    }
 }
 
 /// An action or an event for the driver of the checks.

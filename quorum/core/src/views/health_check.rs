@@ -3,6 +3,7 @@
 //! Errors are phrased to follow the setting's name. They never repeat a URL, because a mistyped one
 //! may contain a password.
 
+use quorum_protocol::health_check::{Limits, reject_shell_syntax};
 use std::net::Ipv6Addr;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
@@ -56,9 +57,9 @@ impl HealthCheck {
             target,
             statuses: None,
             text: None,
-            interval: Duration::from_secs(5),
-            timeout: Duration::from_secs(5),
-            failures: 3,
+            interval: Limits::DEFAULT.interval,
+            timeout: Limits::DEFAULT.timeout,
+            failures: Limits::DEFAULT.failures,
             start_within,
         }
     }
@@ -197,23 +198,7 @@ fn validate_command_line(line: &str) -> Result<(), &'static str> {
     if !is_name && !program.starts_with('/') {
         return Err(SYNTAX_ERROR);
     }
-    let (mut quote, mut is_escaped) = (None, false);
-    for c in line.chars() {
-        match (quote, c) {
-            _ if is_escaped => is_escaped = false,
-            (None | Some('"'), '\\') => is_escaped = true,
-            (None, '\'' | '"') => quote = Some(c),
-            (None, '|' | '&' | ';' | '<' | '>') => {
-                return Err("is not run by a shell: quote | & ; < >, or write sh -c '...'");
-            }
-            _ if quote == Some(c) => quote = None,
-            _ => {}
-        }
-    }
-    if quote.is_some() || is_escaped {
-        return Err("has an unclosed quote or ends with a backslash");
-    }
-    Ok(())
+    reject_shell_syntax(line)
 }
 
 /// A set of HTTP status codes, written as `200,204,300-399`.

@@ -8,6 +8,7 @@ use crate::database::Database;
 use crate::fencing_method::FencingMethod;
 use crate::ids::Position;
 use crate::kinds::{Claim, Role, TypeFacts};
+use quorum_protocol::health_check::START_WITHIN_S;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
@@ -124,7 +125,7 @@ impl Resource {
             let seconds = read.number(name, default)?;
             Ok(Duration::from_secs(u64::from(seconds)))
         };
-        let start_max = seconds("start_s", 180)?;
+        let start_max = seconds("start_s", START_WITHIN_S)?;
         let method =
             || FencingMethod::named(database.get(&format!("groups/{group}/proof"))?.text()?);
         let is_host_fenced =

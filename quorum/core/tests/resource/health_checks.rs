@@ -80,7 +80,7 @@ impl Driver {
             match output {
                 CheckOutput::Watch(unit, watch) => {
                     writeln!(self.text, "watch {}", unit.resource)?;
-                    self.tally = Some(Tally::new(self.node.now, watch.clone()));
+                    self.tally = Some(watch.tally(self.node.now));
                     self.watch = Some((unit, watch));
                 }
                 CheckOutput::Unwatch(unit) => {

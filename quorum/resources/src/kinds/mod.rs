@@ -70,11 +70,11 @@ pub use unit::stray::probe_service;
 pub use updates::ParameterUpdates;
 pub use worker_texts::{GuestRemark, describe_exit, is_process_exit};
 
+pub use quorum_host::{Outcome, Trouble};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use thiserror::Error;
 
 /// A resource's definition and the context in which it runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -139,20 +139,12 @@ impl Place {
     }
 }
 
-/// An error message for the operator: what happened and, if possible, what to do next.
-#[derive(Clone, PartialEq, Eq, Error, Debug)]
-#[error("{0}")]
-pub struct Trouble(pub String);
-
 /// The exit status by which a command reports that it cannot run on this node at all
 /// (`EX_UNAVAILABLE` in sysexits).
 pub const CANNOT_RUN_HERE: u8 = 69;
 
 /// A callback that makes the worker check its resource at once.
 pub type CheckTrigger = Arc<dyn Fn() + Send + Sync>;
-
-/// The result of an operation on a resource.
-pub type Outcome = Result<(), Trouble>;
 
 /// A resource of a particular type. The worker process calls `start`, `check` and `stop`. The
 /// monitor process calls the other methods.

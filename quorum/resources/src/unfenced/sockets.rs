@@ -2,8 +2,8 @@
 
 use super::record::Record;
 use super::servers::Destination;
-use crate::netlink;
 use bytemuck::{Pod, Zeroable, bytes_of, pod_read_unaligned};
+use quorum_host::netlink;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 

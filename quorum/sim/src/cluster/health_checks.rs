@@ -46,7 +46,7 @@ impl World {
                 let warm_up = warm_up.filter(|_| is_start).copied().unwrap_or_default();
                 let watched = Watched {
                     serial: watch.serial,
-                    tally: Tally::new(self.local_time(number), watch),
+                    tally: watch.tally(self.local_time(number)),
                     ready_at: self.now + warm_up,
                 };
                 self.schedule_attempt(number, unit, watched);

@@ -1,5 +1,6 @@
 //! Starts the command after `--`, and handles its status reports.
 
+use super::service::NotTaken;
 use super::{Message, Session};
 use crate::arbitrate::command_record::CommandRecordFile;
 use crate::arbitrate::mount::Mount;
@@ -40,6 +41,14 @@ impl Session<'_> {
         let Some(ownership) = self.arbiter.ownership() else {
             return not_started(None);
         };
+        match self.take_address() {
+            Ok(()) => {}
+            Err(NotTaken::Unusable) => return not_started(Some(libc::EADDRNOTAVAIL)),
+            Err(NotTaken::Unproved) => {
+                let (errno, unproved) = (Some(DEADLINE_EXPIRED_ERRNO), true);
+                return Some(Input::NotStarted { errno, unproved });
+            }
+        }
         let grace = self.loss_grace;
         let at_the_end = match self.args.freeze_for {
             Some(_) => DeadlineAction::Freeze,
@@ -65,7 +74,10 @@ impl Session<'_> {
                 self.command = Some(kept);
                 None
             }
-            Err(error) => not_started(error.raw_os_error().or(Some(libc::EAGAIN))),
+            Err(error) => {
+                self.withdraw_service();
+                not_started(error.raw_os_error().or(Some(libc::EAGAIN)))
+            }
         }
     }
 
@@ -117,9 +129,11 @@ impl Session<'_> {
                 let words = self.args.command.iter().map(|word| word.to_string_lossy());
                 let command = words.collect::<Vec<_>>().join(" ");
                 self.print(What::CommandStarted { pid, command });
+                self.watch_service();
             }
             CommandUpdate::Told(Report::NotStarted { errno }) => {
                 self.command = None;
+                self.withdraw_service();
                 self.step(Input::NotStarted {
                     errno: Some(errno),
                     unproved: errno == DEADLINE_EXPIRED_ERRNO,
@@ -148,6 +162,7 @@ impl Session<'_> {
                 self.on_command_exit(status);
             }
             CommandUpdate::Told(Report::Frozen) => {
+                self.withdraw_service();
                 self.print(What::CommandFrozen);
                 self.manager.set_status("the command is frozen");
                 self.step_freeze(FreezeInput::Frozen);
@@ -156,6 +171,10 @@ impl Session<'_> {
                 self.print(What::CommandThawed);
                 self.manager.set_status("owner of the disk");
                 self.step_freeze(FreezeInput::Thawed);
+                // A late report of the freeze may have withdrawn the address again.
+                if self.tenancy.phase() == Phase::Owning && self.take_address().is_ok() {
+                    self.watch_service();
+                }
             }
             CommandUpdate::Told(_) => {}
             CommandUpdate::KeeperDied => {
@@ -172,6 +191,7 @@ impl Session<'_> {
     fn on_command_exit(&mut self, status: u8) {
         self.history.exited_at = Some(quorum_arbiter::arbiter::now());
         self.print(What::CommandEnded { status });
+        self.withdraw_service();
         self.command = None;
         self.step(Input::Ended { status });
     }

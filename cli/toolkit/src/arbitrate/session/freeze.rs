@@ -85,7 +85,12 @@ impl Session<'_> {
         while let Some(output) = poll_freeze(&mut self.tenancy) {
             match output {
                 FreezeOutput::Sync => self.spawn_mount_action(|it| Message::Synced(it.sync())),
-                FreezeOutput::Thaw(until) => self.command.iter().for_each(|it| it.thaw(until)),
+                FreezeOutput::Thaw(until) => {
+                    // Otherwise the next proof repeats the order, or the term ends.
+                    if self.take_address().is_ok() {
+                        self.command.iter().for_each(|it| it.thaw(until));
+                    }
+                }
                 FreezeOutput::EndTerm => self.arbiter.end_term(),
             }
         }

@@ -13,6 +13,7 @@
 //! | `freeze` | freezing and thawing that command |
 //! | `hand_over` | an operator's request to give the disk to a named node |
 //! | `rehearsal` | whether a takeover would work |
+//! | `service` | the command's address and health check |
 //! | `start` | prerequisites for starting |
 //! | `term_end` | what the log records about the end of the term |
 //!
@@ -30,11 +31,13 @@ mod freeze;
 mod hand_over;
 mod queueing;
 mod rehearsal;
+mod service;
 mod start;
 mod term_end;
 
 pub(super) use start::{block_signals, failure_from_start_error};
 
+use super::address::Address;
 use super::again::{self, Attempt};
 use super::command_record::CommandRecordFile;
 use super::live_status::LiveStatus;
@@ -121,6 +124,8 @@ enum Message {
     MountObstacle(Option<String>),
     /// A failure to turn multipath's queueing off or on.
     Queueing(String),
+    /// An event of the address or of a health check.
+    Service(service::Update),
 }
 
 struct Session<'a> {
@@ -153,6 +158,7 @@ struct Session<'a> {
     /// The result of the log claim that is currently being handled.
     claim_result: Option<Result<Arc<OwnedLog>, LogError>>,
     command: Option<SupervisedCommand>,
+    service: service::Service,
     guard: Option<Guard>,
     /// The number of the arbiter's term, which increases when it resumes after a pause.
     term: u64,
@@ -224,7 +230,7 @@ impl History {
 /// Runs until the arbiter has terminated and all the command's processes have exited.
 pub(super) fn run(
     args: &Args,
-    setup: Setup,
+    (setup, address): (Setup, Option<Address>),
     status: &Arc<LiveStatus>,
     signals: &Arc<Signals>,
     context: &mut Context,
@@ -281,6 +287,7 @@ pub(super) fn run(
         claimed: None,
         claim_result: None,
         command: None,
+        service: service::Service::with(address),
         guard: None,
         term: 1,
         is_protected: true,
@@ -307,6 +314,7 @@ pub(super) fn run(
     session.spawn_inbox_forwarders();
     session.restore_earlier_queueing();
     let mount_rehearsal = session.start_mount_rehearsal();
+    let _address_rehearsal = session.start_address_rehearsal();
     session.start_guard();
     let _rehearsal = session.start_rehearsal(&config, &context.global);
     // This thread feeds the arbiter, so it needs the same priority as the arbiter's threads. Those
@@ -317,6 +325,7 @@ pub(super) fn run(
         session.manager.ping_interval().min(times.self_stop / 4),
     );
     drop(mount_rehearsal);
+    session.withdraw_service();
     session.restore_queueing();
     Ok(session.finish(&times, setup.default_node, context))
 }
@@ -424,7 +433,12 @@ impl Session<'_> {
             }
             Message::Rehearsal(update) => self.on_rehearsal_update(update),
             Message::MountObstacle(obstacle) => self.on_mount_obstacle(obstacle),
-            Message::Queueing(why) | Message::Unguarded(why) => self.print_remark(&why),
+            Message::Queueing(why) => self.print_remark(&why),
+            Message::Unguarded(why) => {
+                self.service.is_unguarded = true;
+                self.print_remark(&why);
+            }
+            Message::Service(update) => self.on_service_update(update),
             Message::LogClosed => self.arbiter.release(),
             Message::LogFinding(Finding::Superseded) => {
                 // The next claim decides whether the term can continue.
@@ -605,7 +619,7 @@ impl Session<'_> {
                 // Once the command has run, the cause cannot be a wrong name.
                 let is_outage = self.history.has_claim_io_failed
                     || failure.exit == Exit::CannotOpen && past.status.is_some();
-                (has_stalled || is_outage || again::may_pass(failure.exit))
+                (has_stalled || is_outage || self.service.is_sick || again::may_pass(failure.exit))
                     .then(|| failure.message.clone())
             }
         }
@@ -652,9 +666,11 @@ impl Session<'_> {
         let renumbered = default_node
             .filter(|node| is_duplicate && !tenancy.held && node.replace().is_ok())
             .map(|_| "another host has the same default node number".to_owned());
+        let sick_terms = again::count_sick_terms(self.service.is_sick, tenancy.owned);
         let (reason, pause) = (
             renumbered.or_else(|| self.reason_to_repeat(&verdict)),
-            self.tenancy.pause_after(times),
+            self.tenancy.pause_after(times)
+                + again::pause_after_sickness(self.service.is_sick, sick_terms),
         );
         let again_in = reason.is_some().then_some(pause);
         self.print(match reason {
@@ -679,6 +695,7 @@ impl Session<'_> {
         Attempt {
             result: verdict,
             again_in,
+            sick_terms,
             disk: Some(self.status.presence().wwid),
         }
     }

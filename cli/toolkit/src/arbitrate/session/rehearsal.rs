@@ -68,6 +68,22 @@ impl Session<'_> {
         });
     }
 
+    pub(super) fn on_address_obstacle(&mut self, obstacle: Option<String>) {
+        let (cause, failed) = ("cannot-take-address", obstacle.is_some());
+        self.set_obstacle(cause, obstacle.clone());
+        self.print(What::Rehearsal {
+            failed,
+            would_fail: failed,
+            step: "address".to_owned(),
+            path: None,
+            cause: cause.to_owned(),
+            words: match obstacle {
+                Some(why) => format!("a takeover would fail to take the address: {why}"),
+                None => "this host could take the address again".to_owned(),
+            },
+        });
+    }
+
     fn set_obstacle(&mut self, cause: &'static str, words: Option<String>) {
         match words {
             Some(words) => self.history.obstacles.insert(cause, words),

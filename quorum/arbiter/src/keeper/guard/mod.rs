@@ -17,11 +17,13 @@
 //! * the same holds for a resource that the guard has [hidden](silencing) since its last thaw
 //!   began, because the guard may have undone what that thaw restored.
 
+mod cover;
 mod launch;
 mod silencing;
 mod table;
 mod watch;
 
+pub use cover::Cover;
 pub use launch::probe;
 pub use silencing::Silence;
 pub use watch::serve;

@@ -4,12 +4,7 @@
 //! network therefore sees the same as for a plain address, and the host's interface can probe and
 //! announce. The namespace is bound to a file, so that any process can take its interface down.
 
-use super::guardian::Guardian;
-use super::host::Interface;
-use super::neighbours::PROBE_TIMEOUT;
-use super::netlink::{self, Route};
-use super::network::Network;
-use super::{Address, link, probe_and_add};
+use super::{Address, link};
 use crate::kinds::note::Stage;
 use crate::kinds::{Outcome, Place, Trouble};
 use nix::errno::Errno;
@@ -18,12 +13,14 @@ use nix::net::if_::if_nametoindex;
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::statfs::{NSFS_MAGIC, fstatfs};
 use quorum_arbiter::process::threads::run_and_wait;
+use quorum_host::address::rtnetlink::{self, Route};
+use quorum_host::address::{Interface, Network};
 use scsi::host::files::{create_dirs, write_public};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::AsFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The name of the interface inside the namespace.
@@ -55,7 +52,7 @@ impl IsolatedAddress {
     }
 
     pub(in crate::kinds) const fn ip(&self) -> IpAddr {
-        self.on_host.wanted.address
+        self.on_host.floating.network().address
     }
 
     /// Checks that the host has a working interface for the address.
@@ -64,11 +61,7 @@ impl IsolatedAddress {
     }
 
     fn parent(&self) -> Result<Interface, Trouble> {
-        let interfaces = Interface::all()?;
-        if let Some(known) = interfaces.iter().find(|one| one.find(self.ip()).is_some()) {
-            return Err(self.on_host.already_present_error(known));
-        }
-        self.on_host.choose_usable_interface(&interfaces).cloned()
+        self.on_host.floating.free_interface()
     }
 
     /// Creates the namespace, in which only the loopback interface is up.
@@ -105,17 +98,7 @@ impl IsolatedAddress {
         &self,
         work: impl FnOnce() -> io::Result<T> + Send,
     ) -> io::Result<Option<T>> {
-        let namespace = match File::open(&self.path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            opened => opened?,
-        };
-        if fstatfs(&namespace)?.filesystem_type() != NSFS_MAGIC {
-            return Ok(None);
-        }
-        run_and_wait("namespace", || {
-            setns(&namespace, CloneFlags::CLONE_NEWNET)?;
-            work().map(Some)
-        })?
+        enter_if_created(&self.path, work)
     }
 
     /// Runs `work` on a new thread in the namespace.
@@ -123,23 +106,25 @@ impl IsolatedAddress {
         &self,
         work: impl FnOnce() -> io::Result<T> + Send,
     ) -> io::Result<T> {
-        let done = self.enter_if_created(work)?;
-        done.ok_or_else(|| io::Error::other("its network namespace is gone"))
+        enter(&self.path, work)
     }
 
     /// Probes for the address, makes it reachable and announces it.
     pub(in crate::kinds) fn raise(&mut self, report: &mut dyn FnMut(&str)) -> Outcome {
         let parent = self.parent()?;
+        let routes = self.routes(&parent);
+        let Address { floating, note, .. } = &mut self.on_host;
+        let (wanted, path) = (floating.network(), &self.path);
         let add = || {
-            let routes = self.routes(&parent)?;
-            let noted = self.on_host.note.put(Stage::Applied, &parent.name);
+            let routes = routes?;
+            let noted = note.put(Stage::Applied, &parent.name);
             noted.map_err(io::Error::other)?;
-            self.enter(|| {
+            enter(path, || {
                 link::bring_up(LINK)?;
                 let interface = usize::try_from(if_nametoindex(LINK)?).map_err(io::Error::other)?;
-                netlink::add(interface, self.on_host.wanted)?;
+                rtnetlink::add(interface, wanted)?;
                 let add = |route: &Route| {
-                    netlink::add_any_route(&Route {
+                    rtnetlink::add_any_route(&Route {
                         interface,
                         ..*route
                     })
@@ -147,10 +132,7 @@ impl IsolatedAddress {
                 routes.iter().try_for_each(add)
             })
         };
-        let silent = &self.on_host.silent;
-        let raised = probe_and_add(&parent, self.ip(), PROBE_TIMEOUT, silent, report, add);
-        let outcome = raised
-            .and_then(|(wire, lost)| self.on_host.store_guardian(Guardian::announce(wire, lost)));
+        let outcome = floating.take_behind(&parent, report, add);
         if outcome.is_err() {
             let _best_effort = self.silence();
         }
@@ -159,7 +141,7 @@ impl IsolatedAddress {
 
     /// Returns the routes for the namespace: those of the host's interface, and the gateway.
     fn routes(&self, parent: &Interface) -> io::Result<Vec<Route>> {
-        let mut routes = netlink::list_routes()?;
+        let mut routes = rtnetlink::list_routes()?;
         routes.retain(|route| {
             route.interface == parent.index()
                 && route.network.address.is_ipv4() == self.ip().is_ipv4()
@@ -226,7 +208,7 @@ impl IsolatedAddress {
     }
 
     fn take_down(&mut self) -> Outcome {
-        self.on_host.guardian = None;
+        self.on_host.floating.stop_guarding();
         let done = self.enter_if_created(|| link::take_down(LINK));
         done.map(drop)
             .map_err(|error| self.error("be withdrawn", &error))
@@ -250,4 +232,26 @@ impl IsolatedAddress {
     fn error(&self, what: &str, error: &io::Error) -> Trouble {
         Trouble(format!("{} cannot {what}: {error}", self.ip()))
     }
+}
+
+fn enter_if_created<T: Send>(
+    path: &Path,
+    work: impl FnOnce() -> io::Result<T> + Send,
+) -> io::Result<Option<T>> {
+    let namespace = match File::open(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        opened => opened?,
+    };
+    if fstatfs(&namespace)?.filesystem_type() != NSFS_MAGIC {
+        return Ok(None);
+    }
+    run_and_wait("namespace", || {
+        setns(&namespace, CloneFlags::CLONE_NEWNET)?;
+        work().map(Some)
+    })?
+}
+
+fn enter<T: Send>(path: &Path, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    let done = enter_if_created(path, work)?;
+    done.ok_or_else(|| io::Error::other("its network namespace is gone"))
 }

@@ -1,9 +1,9 @@
 //! Creates, switches and deletes network interfaces through rtnetlink.
 
-use super::netlink::request;
-use crate::netlink::{push_attribute, to_u32};
 use bytemuck::{Pod, Zeroable, bytes_of};
 use nix::libc;
+use quorum_host::address::rtnetlink::request;
+use quorum_host::netlink::{push_attribute, to_u32};
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 

@@ -1,9 +1,9 @@
 //! Lists this host's configured addresses, for displaying its networks.
 
-use super::host::{Interface, is_group_address, on_link_networks};
-use super::network::Network;
+use super::is_group_address;
 use crate::kinds::Trouble;
 use quorum_core::views::Prefix;
+use quorum_host::address::{Interface, Network, on_link_networks};
 use std::net::IpAddr;
 
 /// An address of this host.
@@ -37,7 +37,7 @@ pub fn on_host() -> Result<Vec<HostAddress>, Trouble> {
                 networks.push(*alone);
                 continue;
             }
-            let routes = routes.get_or_insert_with(on_link_networks);
+            let routes = routes.get_or_insert_with(|| on_link_networks(is_group_address));
             let mut here = routes
                 .iter()
                 .filter(|(index, _)| *index == interface.index());

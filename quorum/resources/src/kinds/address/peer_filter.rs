@@ -3,10 +3,10 @@
 //! Routing rules do this, because they need no firewall program. A stranger's SYN gets no reply.
 //! Loopback stays open, because the kernel consults the local table first.
 
-use super::netlink::{family, octets, request};
-use crate::netlink::push_attribute;
 use nix::libc;
 use quorum_core::views::Prefix;
+use quorum_host::address::rtnetlink::{family, octets, request};
+use quorum_host::netlink::push_attribute;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

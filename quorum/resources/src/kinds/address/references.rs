@@ -7,13 +7,14 @@
 //!
 //! Each round opens new sockets, so it follows changes of the interfaces and finds no old replies.
 
-use super::frames::{self, ARP, Mac};
-use super::host::{Interface, is_group_address};
+use super::is_group_address;
 use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::bind;
 use quorum_core::reach::Outcome;
 use quorum_core::views::Network;
+use quorum_host::address::Interface;
+use quorum_host::address::frames::{self, ARP, Mac};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io::{self, Read};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};

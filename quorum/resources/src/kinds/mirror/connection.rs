@@ -4,10 +4,10 @@
 //! The numbers are those of linux/drbd_genl.h.
 
 use crate::kinds::standby::PeerSecret;
-use crate::netlink::{self, push_attribute, split_attribute};
 use bytemuck::{bytes_of, pod_read_unaligned};
 use nix::errno::Errno;
 use nix::libc;
+use quorum_host::netlink::{self, push_attribute, split_attribute};
 use std::io;
 use std::net::SocketAddr;
 

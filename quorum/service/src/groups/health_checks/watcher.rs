@@ -8,7 +8,7 @@ use crate::base::{Event, EventSender};
 use quorum_arbiter::host::now;
 use quorum_arbiter::keeper::pre_exec::raise_file_limit;
 use quorum_core::conditions::Probe;
-use quorum_core::health_check::{Attempt, Tally, Target, Watch};
+use quorum_core::health_check::{Attempt, Target, Watch};
 use quorum_core::resource::Unit;
 use quorum_resources::kinds::Place;
 use quorum_resources::monitor::output;
@@ -76,7 +76,7 @@ pub(super) fn start(
 
 impl Watcher {
     async fn watch(self: Arc<Self>, unit: Unit, watch: Watch, place: Place) {
-        let mut tally = Tally::new(now(), watch.clone());
+        let mut tally = watch.tally(now());
         let check = &watch.check;
         let name = format!("{}.{}", unit.group, unit.resource);
         let evidence = self.probes.expect(Probe::HealthCheck, Some(&name));

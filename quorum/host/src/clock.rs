@@ -8,7 +8,7 @@ use nix::time::ClockId;
 use quorum_protocol::Instant;
 use std::time::Duration;
 
-/// Returns the current time on CLOCK_BOOTTIME, the clock of [`crate::arbiter::Ownership`] and of
+/// Returns the current time on CLOCK_BOOTTIME, the clock of every proof of ownership and of
 /// all notices.
 ///
 /// # Panics

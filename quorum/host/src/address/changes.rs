@@ -1,9 +1,9 @@
 //! Netlink notifications about changes to this host's interfaces and addresses.
 
+use crate::netlink;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{MsgFlags, SockProtocol, recv};
-use quorum_arbiter::host::netlink;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::time::Duration;

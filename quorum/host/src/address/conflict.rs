@@ -13,7 +13,7 @@
 //! stalled too, so it drops any announcement that is overdue.
 
 use super::frames::Mac;
-use quorum_core::Instant;
+use quorum_protocol::Instant;
 use std::time::Duration;
 
 /// When the announcement is repeated, in seconds after the first one.
@@ -247,7 +247,7 @@ impl ConflictDetector {
 #[cfg(test)]
 mod tests {
     use super::{ConflictDetector, OutgoingPacket};
-    use quorum_core::Instant;
+    use quorum_protocol::Instant;
     use std::time::Duration;
 
     const FIRST_MAC: [u8; 6] = [2, 0, 0, 0, 0, 1];

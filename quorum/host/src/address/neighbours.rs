@@ -3,8 +3,8 @@
 use super::frames::{
     ARP, Claim, IPV6, Mac, announcements, drop_all_filter, filter, parse_claim, probe_frame,
 };
-use super::host::Interface;
 use super::infiniband::Ports;
+use super::interface::Interface;
 use nix::errno::Errno;
 use nix::libc;
 use nix::sys::socket::{LinkAddr, bind, recvfrom};
@@ -16,7 +16,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::time::{Duration, Instant};
 
 /// How long neighbours have to reply to a probe.
-pub(super) const PROBE_TIMEOUT: Duration = Duration::from_millis(50);
+pub const PROBE_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Number of probes within the timeout, since a frame can be lost.
 const PROBE_COUNT: u32 = 2;

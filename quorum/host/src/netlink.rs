@@ -1,10 +1,14 @@
-//! Sends requests to the kernel through netlink.
+//! Sends requests to the kernel through netlink, and subscribes to its broadcasts.
 
 use bytemuck::{Pod, Zeroable, bytes_of, pod_read_unaligned};
 use nix::errno::Errno;
 use nix::libc;
+use nix::sys::socket::{
+    AddressFamily, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, socket,
+};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io::{self, Read};
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::Duration;
 
 /// A safety timeout. The kernel normally replies within the same system call.
@@ -30,8 +34,23 @@ struct AttributeHeader {
     kind: u16,
 }
 
+/// Opens a non-blocking socket subscribed to the multicast `groups`.
+///
+/// # Errors
+/// Fails if the socket cannot be created or bound.
+pub fn listen(protocol: SockProtocol, groups: u32) -> io::Result<OwnedFd> {
+    let socket = socket(
+        AddressFamily::Netlink,
+        SockType::Datagram,
+        SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK,
+        protocol,
+    )?;
+    bind(socket.as_raw_fd(), &NetlinkAddr::new(0, groups))?;
+    Ok(socket)
+}
+
 /// Requests a list, and passes the type and body of each of its messages to `visit`.
-pub(crate) fn dump(
+pub fn dump(
     protocol: i32,
     kind: u16,
     body: &[u8],
@@ -54,7 +73,7 @@ pub(crate) fn dump(
 }
 
 /// Splits off the first message, and returns its type, its body and the remaining bytes.
-pub(crate) fn split_message(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
+pub fn split_message(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
     let (header, _) = bytes.split_at_checked(size_of::<Header>())?;
     let header: Header = pod_read_unaligned(header);
     let length = usize::try_from(header.length).ok()?;
@@ -64,7 +83,7 @@ pub(crate) fn split_message(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
 }
 
 /// Splits off the first attribute, and returns its type, its value and the remaining bytes.
-pub(crate) fn split_attribute(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
+pub fn split_attribute(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
     let (header, _) = bytes.split_at_checked(size_of::<AttributeHeader>())?;
     let header: AttributeHeader = pod_read_unaligned(header);
     let length = usize::from(header.length);
@@ -73,7 +92,8 @@ pub(crate) fn split_attribute(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
     Some((header.kind, value, next))
 }
 
-pub(crate) fn push_attribute(body: &mut Vec<u8>, kind: u16, value: &[u8]) {
+/// Appends an attribute, with its padding.
+pub fn push_attribute(body: &mut Vec<u8>, kind: u16, value: &[u8]) {
     let length = size_of::<AttributeHeader>() + value.len();
     let length = u16::try_from(length).unwrap_or(u16::MAX);
     body.extend_from_slice(bytes_of(&AttributeHeader { length, kind }));
@@ -82,12 +102,12 @@ pub(crate) fn push_attribute(body: &mut Vec<u8>, kind: u16, value: &[u8]) {
 }
 
 /// Sends one request and waits for the kernel's acknowledgement.
-pub(crate) fn request(protocol: i32, kind: u16, flags: i32, body: &[u8]) -> io::Result<()> {
+pub fn request(protocol: i32, kind: u16, flags: i32, body: &[u8]) -> io::Result<()> {
     query(protocol, kind, flags | libc::NLM_F_ACK, body).map(drop)
 }
 
 /// Sends one request, and returns the body of the first reply.
-pub(crate) fn query(protocol: i32, kind: u16, flags: i32, body: &[u8]) -> io::Result<Vec<u8>> {
+pub fn query(protocol: i32, kind: u16, flags: i32, body: &[u8]) -> io::Result<Vec<u8>> {
     let mut socket = open(protocol)?;
     send(&mut socket, kind, flags, body)?;
     let mut reply = [0; 4096];
@@ -126,6 +146,7 @@ fn send(socket: &mut Socket, kind: u16, flags: i32, body: &[u8]) -> io::Result<(
     socket.send(&[bytes_of(&header), body].concat()).map(drop)
 }
 
-pub(crate) fn to_u32(number: usize) -> io::Result<u32> {
+/// Converts a length or an interface index to its type in a message.
+pub fn to_u32(number: usize) -> io::Result<u32> {
     u32::try_from(number).map_err(io::Error::other)
 }

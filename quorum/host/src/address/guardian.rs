@@ -2,19 +2,18 @@
 //! is removed, and detects conflicts with neighbours.
 //!
 //! Network configuration tools, such as `networkctl reconfigure` and `netplan apply`, remove every
-//! address that they did not add. The monitor also removes the address when the group must freeze,
-//! but it first records the removal in the resource's state file (its note).
+//! address that they did not add. Another process of ours also removes the address when its service
+//! must freeze, but the [`Record`] then no longer wants it.
 
 use super::conflict::{ConflictDetector, OutgoingPacket};
 use super::frames::Mac;
-use super::host::Interface;
+use super::interface::Interface;
 use super::neighbours::{NeighbourSocket, mac_replies_for_any};
-use super::{Changes, Network, netlink};
-use crate::kinds::note::{Note, Stage};
-use crate::kinds::{CheckTrigger, Outcome, Trouble};
+use super::{Changes, Listener, Network, Record, rtnetlink};
+use crate::clock::now;
+use crate::{Outcome, Trouble};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use quorum_arbiter::host::now;
-use quorum_core::Instant;
+use quorum_protocol::Instant;
 use std::io::{self, PipeReader, PipeWriter, pipe};
 use std::net::IpAddr;
 use std::os::fd::AsFd;
@@ -27,10 +26,6 @@ use std::time::Duration;
 const REMOVALS_MAX: usize = 20;
 const REMOVAL_WINDOW: Duration = Duration::from_secs(10);
 
-/// The detail recorded in the resource's state file when a neighbour held the address but replied
-/// late.
-pub(super) const LATE_REPLY_DETAIL: &str = "late";
-
 /// The address to guard, and what is needed to restore it.
 pub(super) struct GuardedAddress {
     pub(super) address: IpAddr,
@@ -38,8 +33,8 @@ pub(super) struct GuardedAddress {
     pub(super) on: String,
     /// The network whose route must be added together with the address.
     pub(super) network: Option<Network>,
-    /// The state file that records whether the address should currently be on this host.
-    pub(super) note: Note,
+    /// Whether the address should currently be on this host.
+    pub(super) record: Arc<dyn Record>,
     /// The machines that the cluster has lost.
     pub(super) lost_nodes: Vec<IpAddr>,
 }
@@ -78,7 +73,7 @@ impl Guardian {
         guarded: GuardedAddress,
         wire: Option<NeighbourSocket>,
         lost: Option<Mac>,
-        ring: Option<CheckTrigger>,
+        ring: Option<Listener>,
     ) -> io::Result<Self> {
         Self::start(Some(guarded), wire, lost, ring)
     }
@@ -87,7 +82,7 @@ impl Guardian {
         guarded: Option<GuardedAddress>,
         wire: Option<NeighbourSocket>,
         lost: Option<Mac>,
-        ring: Option<CheckTrigger>,
+        ring: Option<Listener>,
     ) -> io::Result<Self> {
         let changes = guarded.as_ref().map(|_| Changes::listen()).transpose()?;
         wire.as_ref()
@@ -167,7 +162,7 @@ struct GuardianThread {
     wire: Option<NeighbourSocket>,
     changes: Option<Changes>,
     end: PipeReader,
-    ring: Option<CheckTrigger>,
+    ring: Option<Listener>,
 }
 
 impl GuardianThread {
@@ -297,9 +292,9 @@ impl GuardianThread {
             return state.detector.mark_lost(now(), mac);
         }
         state.lost = Some(address_in_use_error(guarded.address, mac, &guarded.on).0);
-        // Record that there is nothing to clean up.
-        let _noted = guarded.note.put(Stage::Inspecting, LATE_REPLY_DETAIL);
-        let _gone = guarded.remove();
+        if guarded.remove().is_ok() {
+            let _noted = guarded.record.on_absent(true);
+        }
         // Correct our earlier announcements.
         let _lost = self.wire.as_ref().map(|wire| wire.announce_for(mac));
         drop(state);
@@ -329,10 +324,10 @@ impl GuardedAddress {
         };
         let at = now();
         state.removed_at.retain(|one| at < *one + REMOVAL_WINDOW);
-        let may_be_here = || self.note.stage() == Some(Stage::Applied);
+        let may_be_here = || self.record.is_wanted();
         if !may_be_here() || state.removed_at.len() >= REMOVALS_MAX {
             return Err(Trouble(format!(
-                "{address} was removed from {on} outside the cluster's control"
+                "{address} was removed from {on} by another program"
             )));
         }
         state.removed_at.push(at);
@@ -340,17 +335,17 @@ impl GuardedAddress {
         added
             .map_err(|error| super::address_error(interface, "be restored on", address, &error))?;
         if !may_be_here() {
-            // The group has just been frozen.
+            // The service has just been frozen.
             self.remove()?;
             return Err(Trouble(format!(
-                "{address} is withdrawn while its group is frozen"
+                "{address} is withdrawn while its service is frozen"
             )));
         }
         Ok(true)
     }
 
     fn remove(&self) -> Outcome {
-        super::remove(self.address, Network::is_single)
+        super::withdraw(self.address)
     }
 }
 
@@ -360,9 +355,9 @@ pub(super) fn add_address_and_route(
     address: IpAddr,
     network: Option<Network>,
 ) -> io::Result<()> {
-    netlink::add(interface.index(), Network::single(address))?;
+    rtnetlink::add(interface.index(), Network::single(address))?;
     network.map_or(Ok(()), |network| {
-        netlink::add_route(interface.index(), network)
+        rtnetlink::add_route(interface.index(), network)
     })
 }
 

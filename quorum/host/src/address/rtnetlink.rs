@@ -48,7 +48,7 @@ struct Lifetimes {
 }
 
 /// Adds an address. Succeeds if it already exists.
-pub(super) fn add(interface: usize, network: Network) -> io::Result<()> {
+pub fn add(interface: usize, network: Network) -> io::Result<()> {
     let mut body = address_message_body(interface, network)?;
     if network.address.is_ipv6() {
         // Mark the address as deprecated, so that the host does not pick it as a source by default.
@@ -68,7 +68,7 @@ pub(super) fn add(interface: usize, network: Network) -> io::Result<()> {
 }
 
 /// Removes an address. Succeeds if it is already gone.
-pub(super) fn remove(interface: usize, network: Network) -> io::Result<()> {
+pub fn remove(interface: usize, network: Network) -> io::Result<()> {
     let gone = [libc::EADDRNOTAVAIL, libc::ENODEV].map(Some);
     match request(
         libc::RTM_DELADDR,
@@ -82,7 +82,7 @@ pub(super) fn remove(interface: usize, network: Network) -> io::Result<()> {
 
 /// Adds an on-link route to `network`, with its address as the preferred source. The kernel removes
 /// the route with the address.
-pub(super) fn add_route(interface: usize, network: Network) -> io::Result<()> {
+pub fn add_route(interface: usize, network: Network) -> io::Result<()> {
     add_any_route(&Route {
         interface,
         network,
@@ -93,7 +93,7 @@ pub(super) fn add_route(interface: usize, network: Network) -> io::Result<()> {
 }
 
 /// Adds a route to the main table. Succeeds if it already exists.
-pub(super) fn add_any_route(route: &Route) -> io::Result<()> {
+pub fn add_any_route(route: &Route) -> io::Result<()> {
     let message = RouteMessage {
         family: family(route.network.address),
         destination_prefix: route.network.prefix,
@@ -134,25 +134,28 @@ pub(super) fn add_any_route(route: &Route) -> io::Result<()> {
 
 /// A unicast route with a single next hop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Route {
-    pub(super) interface: usize,
-    pub(super) network: Network,
+pub struct Route {
+    /// The index of the route's interface.
+    pub interface: usize,
+    /// The destination.
+    pub network: Network,
     /// The route's preferred source address, if any.
-    pub(super) source: Option<IpAddr>,
+    pub source: Option<IpAddr>,
     /// `None` if the network is on the interface itself.
-    pub(super) gateway: Option<IpAddr>,
-    pub(super) metric: u32,
+    pub gateway: Option<IpAddr>,
+    /// The priority, of which the lowest wins.
+    pub metric: u32,
 }
 
 /// Returns the on-link unicast routes of the main table.
-pub(super) fn list_on_link_routes() -> io::Result<Vec<Route>> {
+pub fn list_on_link_routes() -> io::Result<Vec<Route>> {
     let mut routes = list_routes()?;
     routes.retain(|route| route.gateway.is_none() && route.network.prefix > 0);
     Ok(routes)
 }
 
 /// Returns the routes of the main table.
-pub(super) fn list_routes() -> io::Result<Vec<Route>> {
+pub fn list_routes() -> io::Result<Vec<Route>> {
     let message = RouteMessage::zeroed();
     let mut found = Vec::new();
     let collect = |kind, body: &[u8]| {
@@ -230,11 +233,13 @@ fn address_message_body(interface: usize, network: Network) -> io::Result<Vec<u8
     Ok(body)
 }
 
-pub(super) fn request(kind: u16, flags: i32, body: &[u8]) -> io::Result<()> {
+/// Sends one request and waits for its acknowledgement.
+pub fn request(kind: u16, flags: i32, body: &[u8]) -> io::Result<()> {
     netlink::request(libc::NETLINK_ROUTE, kind, flags, body)
 }
 
-pub(super) fn family(address: IpAddr) -> u8 {
+/// Returns the address family, as messages encode it.
+pub fn family(address: IpAddr) -> u8 {
     let family = match address {
         IpAddr::V4(_) => libc::AF_INET,
         IpAddr::V6(_) => libc::AF_INET6,
@@ -242,7 +247,8 @@ pub(super) fn family(address: IpAddr) -> u8 {
     u8::try_from(family).unwrap_or_default()
 }
 
-pub(super) fn octets(address: IpAddr) -> Vec<u8> {
+/// Returns the address in network byte order.
+pub fn octets(address: IpAddr) -> Vec<u8> {
     match address {
         IpAddr::V4(address) => address.octets().to_vec(),
         IpAddr::V6(address) => address.octets().to_vec(),

@@ -2,10 +2,10 @@
 //!
 //! Invariants:
 //! * one attempt runs at a time;
-//! * before the first pass, no failure counts until `start_s` has elapsed;
+//! * before the first pass, no failure counts until `start_within` has elapsed;
 //! * a pass resets the count, and an inconclusive attempt leaves it unchanged.
 
-use super::{Readiness, Verdict, Watch};
+use super::{Limits, Readiness, Verdict};
 use crate::Instant;
 use std::time::Duration;
 
@@ -34,7 +34,8 @@ pub enum Attempt {
 /// The state machine of one watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Tally {
-    watch: Watch,
+    limits: Limits,
+    readiness: Readiness,
     created: Instant,
     has_passed: bool,
     due: Option<Instant>,
@@ -46,19 +47,20 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Begins a watch.
+    /// Begins a watch. Its `serial` spreads the first attempts of many watches.
     #[must_use]
-    pub fn new(now: Instant, watch: Watch) -> Self {
-        let due = if watch.readiness == Readiness::Awaited {
+    pub fn new(now: Instant, limits: Limits, readiness: Readiness, serial: u64) -> Self {
+        let due = if readiness == Readiness::Awaited {
             now
         } else {
             let now_ms = u64::try_from(now.elapsed_since_zero().as_millis()).unwrap_or(0);
-            let slot = now_ms / SLOT_MS + watch.serial % SPREAD_SLOTS;
+            let slot = now_ms / SLOT_MS + serial % SPREAD_SLOTS;
             Instant::since_zero(Duration::from_millis(slot * SLOT_MS))
         };
         Self {
-            has_passed: matches!(watch.readiness, Readiness::Passed(_)),
-            watch,
+            has_passed: matches!(readiness, Readiness::Passed(_)),
+            limits,
+            readiness,
             created: now,
             due: Some(due),
             failures: 0,
@@ -76,7 +78,7 @@ impl Tally {
     /// Returns whether the resource waits for this check to go online.
     #[must_use]
     pub fn is_starting(&self) -> bool {
-        !self.has_passed && self.watch.readiness == Readiness::Awaited
+        !self.has_passed && self.readiness == Readiness::Awaited
     }
 
     /// Records an attempt that ran from `began` until `now`. Returns the verdict if it has changed.
@@ -100,7 +102,7 @@ impl Tally {
             Attempt::Failed(why) | Attempt::Inconclusive(why) => why,
         };
         let since = *self.failing_since.get_or_insert(began);
-        let within = self.watch.check.start_within;
+        let within = self.limits.start_within;
         if !self.has_passed && now < self.created + within {
             return Verdict::Failing(why);
         }
@@ -109,7 +111,7 @@ impl Tally {
             _ if self.is_starting() => {
                 format!("its health check did not pass within {within:?}: {why}")
             }
-            count if count < self.watch.check.failures => return Verdict::Failing(why),
+            count if count < self.limits.failures => return Verdict::Failing(why),
             1 => format!("its health check failed: {why}"),
             count => format!("its health check failed {count} times in a row: {why}"),
         };
@@ -123,6 +125,6 @@ impl Tally {
         }
         let nanos = u64::from(began.elapsed_since_zero().subsec_nanos());
         let slot_start = began - Duration::from_nanos(nanos % (SLOT_MS * 1_000_000));
-        now.max(slot_start + self.watch.check.interval)
+        now.max(slot_start + self.limits.interval)
     }
 }

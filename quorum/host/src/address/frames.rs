@@ -5,9 +5,10 @@ use socket2::SockFilter;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// An interface's link-layer address.
-pub(super) type Mac = [u8; 6];
+pub type Mac = [u8; 6];
 
-pub(super) const ARP: u16 = 0x0806;
+/// The EtherType of ARP.
+pub const ARP: u16 = 0x0806;
 pub(super) const IPV6: u16 = 0x86dd;
 
 const BROADCAST: Mac = [0xff; 6];
@@ -48,7 +49,7 @@ pub(super) fn probe_frame(own: Mac, address: IpAddr) -> Vec<u8> {
 }
 
 /// Returns the multicast group in which the holder of `address` receives solicitations.
-pub(super) fn solicited_node_group(address: Ipv6Addr) -> Ipv6Addr {
+pub fn solicited_node_group(address: Ipv6Addr) -> Ipv6Addr {
     let [.., a, b, c] = address.octets();
     Ipv6Addr::new(
         0xff02,
@@ -63,13 +64,13 @@ pub(super) fn solicited_node_group(address: Ipv6Addr) -> Ipv6Addr {
 }
 
 /// Builds an ordinary ARP request. Unlike a probe, it cannot be mistaken for a claim to `target`.
-pub(super) fn arp_request(own: Mac, source: Ipv4Addr, target: Ipv4Addr) -> Vec<u8> {
+pub fn arp_request(own: Mac, source: Ipv4Addr, target: Ipv4Addr) -> Vec<u8> {
     let packet = arp_packet(own, ARP_REQUEST, source, [0; 6], target);
     [ethernet_header(BROADCAST, own, ARP), packet].concat()
 }
 
 /// Returns whether `frame` is the reply to an [`arp_request`].
-pub(super) fn is_arp_reply(frame: &[u8], source: Ipv4Addr, target: Ipv4Addr) -> bool {
+pub fn is_arp_reply(frame: &[u8], source: Ipv4Addr, target: Ipv4Addr) -> bool {
     frame.get(14..42).is_some_and(|packet| {
         packet[6..8] == ARP_REPLY.to_be_bytes()
             && packet[14..18] == target.octets()
@@ -78,7 +79,7 @@ pub(super) fn is_arp_reply(frame: &[u8], source: Ipv4Addr, target: Ipv4Addr) -> 
 }
 
 /// Builds an ordinary neighbour solicitation, without its checksum.
-pub(super) fn solicitation(own: Mac, target: Ipv6Addr) -> Vec<u8> {
+pub fn solicitation(own: Mac, target: Ipv6Addr) -> Vec<u8> {
     let mut message = discovery_message(SOLICITATION, 0, target);
     message.extend([SOURCE_MAC_OPTION, 1]);
     message.extend(own);
@@ -86,7 +87,7 @@ pub(super) fn solicitation(own: Mac, target: Ipv6Addr) -> Vec<u8> {
 }
 
 /// Returns whether `message` is the reply to a [`solicitation`].
-pub(super) fn is_solicited_advertisement(message: &[u8], target: Ipv6Addr) -> bool {
+pub fn is_solicited_advertisement(message: &[u8], target: Ipv6Addr) -> bool {
     message.get(..24).is_some_and(|message| {
         message[0] == ADVERTISEMENT
             && message[4] & SOLICITED_FLAG != 0
@@ -328,7 +329,7 @@ fn checksum(from: Ipv6Addr, to: Ipv6Addr, message: &[u8]) -> u16 {
 }
 
 /// Computes the checksum of RFC 1071 over a short message.
-pub(super) fn internet_checksum(bytes: &[u8]) -> u16 {
+pub fn internet_checksum(bytes: &[u8]) -> u16 {
     let words = bytes.chunks(2);
     let sum: u32 = words
         .map(|word| u32::from(word[0]) << 8 | u32::from(word.get(1).copied().unwrap_or(0)))

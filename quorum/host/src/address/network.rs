@@ -1,21 +1,23 @@
 //! An address and the network that it is in: `10.0.0.50/24`.
 
-use crate::kinds::Trouble;
-use quorum_core::views::Prefix;
+use crate::Trouble;
+use ipnet::IpNet;
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
 /// An address and the length of its network's prefix.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Network {
-    pub(super) address: IpAddr,
-    pub(super) prefix: u8,
+pub struct Network {
+    /// The address.
+    pub address: IpAddr,
+    /// The prefix length in bits.
+    pub prefix: u8,
 }
 
 impl Network {
     /// Returns `address` as a /32 or /128.
-    pub(super) const fn single(address: IpAddr) -> Self {
+    pub const fn single(address: IpAddr) -> Self {
         let prefix = match address {
             IpAddr::V4(_) => 32,
             IpAddr::V6(_) => 128,
@@ -24,18 +26,18 @@ impl Network {
     }
 
     /// Returns whether this is a /32 or /128.
-    pub(super) fn is_single(self) -> bool {
+    pub fn is_single(self) -> bool {
         self == Self::single(self.address)
     }
 
     /// Returns the network's first address, which identifies it in routes.
-    pub(super) fn first(self) -> IpAddr {
-        Prefix::of(self.address, self.prefix).first()
+    pub fn first(self) -> IpAddr {
+        IpNet::new(self.address, self.prefix).map_or(self.address, |it| it.network())
     }
 
     /// Returns whether the network contains `address`.
-    pub(super) fn contains(self, address: IpAddr) -> bool {
-        Prefix::of(self.address, self.prefix).has(address)
+    pub fn contains(self, address: IpAddr) -> bool {
+        IpNet::new(self.address, self.prefix).is_ok_and(|it| it.contains(&address))
     }
 
     /// Returns whether the address can be assigned to a host.
@@ -60,7 +62,7 @@ impl FromStr for Network {
     type Err = Trouble;
 
     fn from_str(text: &str) -> Result<Self, Trouble> {
-        let wrong = |why| Trouble(format!("address={text} {why}, such as 10.0.0.50/24"));
+        let wrong = |why| Trouble(format!("{text} {why}, such as 10.0.0.50/24"));
         let Some((address, prefix)) = text.split_once('/') else {
             return Err(wrong("needs a prefix length"));
         };

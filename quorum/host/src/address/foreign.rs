@@ -2,11 +2,11 @@
 //! the address while its group is frozen.
 
 use super::guardian::Guardian;
-use super::host::Interface;
+use super::interface::Interface;
 use super::neighbours::PROBE_TIMEOUT;
 use super::network::Network;
-use super::{address_error, netlink, probe_and_add};
-use crate::kinds::{Outcome, Trouble};
+use super::{address_error, probe_and_add, rtnetlink};
+use crate::{Outcome, Trouble};
 use std::fs;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
@@ -17,14 +17,15 @@ static PROMOTE_LOCK: Mutex<()> = Mutex::new(());
 
 /// An address that another program added. While the address is temporarily removed, this also
 /// stores its interface and network.
-pub(in crate::kinds) struct ForeignAddress {
+pub struct ForeignAddress {
     address: IpAddr,
     hidden: Option<(String, Network)>,
     guardian: Option<Guardian>,
 }
 
 impl ForeignAddress {
-    pub(in crate::kinds) const fn new(address: IpAddr) -> Self {
+    /// Names the address, without touching the host.
+    pub const fn new(address: IpAddr) -> Self {
         Self {
             address,
             hidden: None,
@@ -34,7 +35,7 @@ impl ForeignAddress {
 
     /// Checks that the address is not on this host yet. The loopback interface is ignored, because
     /// an address there serves another purpose.
-    pub(in crate::kinds) fn check_free(&self) -> Outcome {
+    pub fn check_free(&self) -> Outcome {
         let interfaces = Interface::all()?;
         let mut outside = interfaces.iter().filter(|known| !known.is_loopback());
         match outside.find(|known| known.find(self.address).is_some()) {
@@ -47,12 +48,12 @@ impl ForeignAddress {
     }
 
     /// Removes the address from every interface, whatever its prefix length.
-    pub(in crate::kinds) fn hide(&mut self) -> Outcome {
+    pub fn hide(&mut self) -> Outcome {
         self.guardian = None;
         for interface in &Interface::all()? {
             if let Some(network) = interface.find(self.address) {
                 let removed = with_promote_secondaries(interface, || {
-                    netlink::remove(interface.index(), network)
+                    rtnetlink::remove(interface.index(), network)
                 });
                 removed.map_err(|error| {
                     address_error(interface, "be removed from", self.address, &error)
@@ -64,7 +65,7 @@ impl ForeignAddress {
     }
 
     /// Restores the address on its previous interface.
-    pub(in crate::kinds) fn unhide(&mut self) -> Outcome {
+    pub fn unhide(&mut self) -> Outcome {
         let Some((name, network)) = &self.hidden else {
             return Ok(());
         };
@@ -79,7 +80,7 @@ impl ForeignAddress {
         if let Some(fault) = interface.fault() {
             return Err(fault);
         }
-        let add = || netlink::add(interface.index(), *network);
+        let add = || rtnetlink::add(interface.index(), *network);
         let mut quietly = |_: &str| {};
         let (wire, lost) = probe_and_add(
             interface,

@@ -2,8 +2,8 @@
 
 use super::frames::Mac;
 use super::infiniband::Ports;
-use super::{NOTES_DIRECTORY, Network, netlink};
-use crate::kinds::{Trouble, note};
+use super::{Network, rtnetlink};
+use crate::Trouble;
 use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::{LinkAddr, SockaddrStorage};
@@ -15,17 +15,18 @@ const INFINIBAND: u16 = 32;
 
 /// A snapshot of a network interface.
 #[derive(Clone, Debug)]
-pub(super) struct Interface {
-    pub(super) name: String,
+pub struct Interface {
+    /// The kernel's name for it.
+    pub name: String,
     flags: InterfaceFlags,
     link: LinkAddr,
     /// The interface's addresses, each with its prefix length.
-    pub(super) addresses: Vec<Network>,
+    pub addresses: Vec<Network>,
 }
 
 impl Interface {
     /// Lists this host's interfaces.
-    pub(super) fn all() -> Result<Vec<Self>, Trouble> {
+    pub fn all() -> Result<Vec<Self>, Trouble> {
         let cannot = |errno| Trouble(format!("cannot list this host's interfaces: {errno}"));
         let entries: Vec<_> = getifaddrs().map_err(cannot)?.collect();
         let links = entries.iter().filter_map(|entry| {
@@ -56,17 +57,17 @@ impl Interface {
     }
 
     /// Returns the kernel's interface index.
-    pub(super) fn index(&self) -> usize {
+    pub fn index(&self) -> usize {
         self.link.ifindex()
     }
 
     /// Returns the link address to which a packet socket binds.
-    pub(super) fn link(&self) -> &LinkAddr {
+    pub fn link(&self) -> &LinkAddr {
         &self.link
     }
 
     /// Returns the MAC, if this is an Ethernet interface on which neighbours can be probed.
-    pub(super) fn mac(&self) -> Option<Mac> {
+    pub fn mac(&self) -> Option<Mac> {
         let address = self.link.addr();
         address.filter(|_| self.has_neighbours(ETHERNET))
     }
@@ -82,12 +83,13 @@ impl Interface {
         self.link.hatype() == wire && !self.flags.intersects(quiet)
     }
 
-    pub(super) fn is_loopback(&self) -> bool {
+    /// Returns whether this is the loopback interface.
+    pub fn is_loopback(&self) -> bool {
         self.flags.contains(InterfaceFlags::IFF_LOOPBACK)
     }
 
     /// Returns why the interface cannot reach clients, if it cannot.
-    pub(super) fn fault(&self) -> Option<Trouble> {
+    pub fn fault(&self) -> Option<Trouble> {
         let name = &self.name;
         if !self.flags.contains(InterfaceFlags::IFF_UP) {
             return Some(Trouble(format!("{name} is administratively down")));
@@ -101,19 +103,19 @@ impl Interface {
     }
 
     /// Returns `address` with its prefix length, if it is on this interface.
-    pub(super) fn find(&self, address: IpAddr) -> Option<Network> {
+    pub fn find(&self, address: IpAddr) -> Option<Network> {
         let mut addresses = self.addresses.iter();
         addresses.find(|known| known.address == address).copied()
     }
 
     /// Returns the smallest network configured on this interface that contains `address`.
-    pub(super) fn network_of(&self, address: IpAddr) -> Option<Network> {
+    pub fn network_of(&self, address: IpAddr) -> Option<Network> {
         let networks = self.networks().filter(|known| known.contains(address));
         networks.max_by_key(|known| known.prefix)
     }
 
     /// Returns the networks that are larger than a single address.
-    pub(super) fn networks(&self) -> impl Iterator<Item = Network> {
+    pub fn networks(&self) -> impl Iterator<Item = Network> {
         let addresses = self.addresses.iter().copied();
         addresses.filter(|known| !known.is_single())
     }
@@ -121,26 +123,21 @@ impl Interface {
 
 /// Returns the on-link networks in the host's own routes, each with its interface index. Many hosts
 /// have a /32 or /128 address, so only the routes reveal their network.
-pub(super) fn on_link_networks() -> Vec<(usize, Network)> {
-    let routes = netlink::list_on_link_routes().unwrap_or_default();
+pub fn on_link_networks(is_floating: impl Fn(IpAddr) -> bool) -> Vec<(usize, Network)> {
+    let routes = rtnetlink::list_on_link_routes().unwrap_or_default();
     // Every interface has link-local and multicast routes.
     let is_everywhere = |network: Network| match network.address {
         IpAddr::V4(_) => false,
         IpAddr::V6(first) => first.is_unicast_link_local() || first.is_multicast(),
     };
-    // A route that was added for a group's address disappears with that address.
+    // A route that was added for a floating address disappears with that address.
     let own = routes
         .into_iter()
-        .filter(|route| !route.source.is_some_and(is_group_address));
+        .filter(|route| !route.source.is_some_and(&is_floating));
     let networks = own.map(|route| (route.interface, route.network));
     networks
         .filter(|(_, network)| !network.is_single() && !is_everywhere(*network))
         .collect()
-}
-
-/// Returns whether a group added this address to the host.
-pub(super) fn is_group_address(address: IpAddr) -> bool {
-    note::find_owner(NOTES_DIRECTORY, &address.to_string()).is_some()
 }
 
 fn ip(address: &SockaddrStorage) -> Option<IpAddr> {
