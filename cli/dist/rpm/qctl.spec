@@ -62,9 +62,7 @@ set -- configure
 /usr/share/bash-completion/completions/qctl
 /usr/share/fish/vendor_completions.d/qctl.fish
 /usr/share/zsh/site-functions/_qctl
-%if "%{name}" == "qctl"
 /usr/share/qctl
-%endif
 %doc /usr/share/doc/%{name}
 %doc /usr/share/man/man1/*
 %license /usr/share/licenses/%{name}

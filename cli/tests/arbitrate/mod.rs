@@ -22,6 +22,7 @@ mod quorum_disk;
 mod quorum_log;
 mod refused_units;
 mod retime;
+mod status;
 mod typos;
 mod units;
 mod world;

@@ -70,6 +70,16 @@ fn show_explains_a_fresh_disk() {
 }
 
 #[test]
+fn show_prints_the_command_that_frees_a_disk_on_request() {
+    let shown = two_registrants().run("disk show emu:q?nexus=a --how-to-free");
+    let command = "qctl disk pr clear 'emu:q?nexus=a' --unregistered --holder-times TIMES";
+    assert!(
+        shown.contains("make sure that") && shown.contains(command),
+        "{shown}"
+    );
+}
+
+#[test]
 fn show_explains_who_is_registered_who_holds_and_what_a_preempt_would_do() {
     assert_snapshot!(two_registrants().run("disk show emu:q?nexus=a"), @r"
     emu:q?nexus=a  QCTL EMULATED DISK  serial EMU-SERIAL  wwid naa.WWID
@@ -83,10 +93,8 @@ fn show_explains_who_is_registered_who_holds_and_what_a_preempt_would_do() {
     registered  2 nexuses
       0xa                 iqn.2026-01.invalid.emulated:a,i,0x800000000001>1  this host, emu:q?nexus=a
       0xa700010203000007  iqn.2026-01.invalid.emulated:b,i,0x800000000001>1  holder  looks like qctl, node 3 of cluster 000102, serial 7
-    holder      node 3, which may have stopped: qctl leaves a disk reserved, because a host that lost it earlier may still have queued writes. The next node takes the disk as usual
-    to free it  make sure that qctl is stopped on every host and will not restart, and that no host has the disk mounted or has writes queued for it (the sure way is to reboot each while the disk is still reserved); then run
-                qctl disk pr clear 'emu:q?nexus=a' --unregistered --holder-times TIMES --holder-cluster NAME --yes
-    caution     replace TIMES by that node's --profile or --takeover, such as default or 130s, and NAME by its --cluster, or else qctl
+    holder      node 3, which may be running; `qctl disk status 'emu:q?nexus=a'` looks for signs of that. If it has stopped, the next node takes the disk as usual
+    to free it  for another use, follow the steps of `qctl disk show 'emu:q?nexus=a' --how-to-free`
     effect of PREEMPT AND ABORT on 0xa700010203000007
       0xa700010203000007 at iqn.2026-01.invalid.emulated:b,i,0x800000000001>1 loses its registration, and its queued commands are aborted
       0xa700010203000007 loses its Write Exclusive, Registrants Only reservation

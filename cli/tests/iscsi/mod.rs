@@ -8,6 +8,7 @@
 
 mod arbitration;
 mod checking;
+mod first_steps;
 mod hostile;
 mod moving;
 mod other_disk;

@@ -47,6 +47,10 @@ const SCHEMAS: &[(&str, SchemaGenerator)] = &[
         fallible_document_schema::<disk::show::Document<'_>>,
     ),
     (
+        "disk-status",
+        fallible_document_schema::<disk::status::Document>,
+    ),
+    (
         "disk-held",
         fallible_document_schema::<disk::held::Document<'_>>,
     ),

@@ -71,7 +71,7 @@ def free_disk(san: DataSan) -> None:
     holders = san.holders()
     expect(holders.get(2) == san.active.name, f"after the stop, the holders are {holders}")
     san.standby.sh(f"""
-        qctl disk show {DISK} >/run/shown
+        qctl disk show {DISK} --how-to-free >/run/shown
         sh -c "$(grep -o 'qctl disk pr clear.*' /run/shown)"
     """)
     expect(2 not in san.holders(), "the disk is still reserved")

@@ -4,8 +4,11 @@ use super::holder_times::HolderTimes;
 use super::pr;
 use super::recorded::LogProbe;
 use super::session::{Reading, Session};
+use crate::common::words::quoted;
+use qlog::Root;
 use quorum_protocol::arbitration::KeyParts;
 use schemars::JsonSchema;
+use scsi::reservation::Key;
 use serde::Serialize;
 use std::io::{self, Write};
 
@@ -32,6 +35,14 @@ pub(super) struct Freeing {
     command: String,
     /// What to fill in before running `command`; null if it is complete.
     caution: Option<&'static str>,
+    /// Whether the holder has parked the disk.
+    #[serde(skip)]
+    has_stopped: bool,
+}
+
+/// Returns whether the holder of `key` has stopped, and has said so in its log.
+pub(super) fn has_parked(root: &Root, key: Key) -> bool {
+    root.parked.is_some_and(|it| it.owner.key == key.get())
 }
 
 impl Freeing {
@@ -50,16 +61,36 @@ impl Freeing {
             checks: CHECKS,
             command: pr::clear_command(session, reading, needs_times),
             caution: needs_times.then_some(TIMES_CAUTION),
+            has_stopped: log.is_some_and(|root| has_parked(root, key)),
         })
     }
 
-    pub(super) fn write_text(&self, page: &mut dyn Write) -> io::Result<()> {
-        writeln!(
-            page,
-            "holder      node {}, which may have stopped: qctl leaves a disk reserved, because a host that lost it \
-             earlier may still have queued writes. The next node takes the disk as usual",
-            self.node
-        )?;
+    /// Writes the steps if the holder has stopped or they are `wanted`, and else how to get them.
+    pub(super) fn write_text(
+        &self,
+        page: &mut dyn Write,
+        disk: &str,
+        wanted: bool,
+    ) -> io::Result<()> {
+        let (node, disk) = (self.node, quoted(disk));
+        if self.has_stopped {
+            writeln!(
+                page,
+                "holder      node {node}, which has stopped. The next node takes the disk at once"
+            )?;
+        } else {
+            writeln!(
+                page,
+                "holder      node {node}, which may be running; `qctl disk status {disk}` looks for signs of that. If \
+                 it has stopped, the next node takes the disk as usual"
+            )?;
+        }
+        if !self.has_stopped && !wanted {
+            return writeln!(
+                page,
+                "to free it  for another use, follow the steps of `qctl disk show {disk} --how-to-free`"
+            );
+        }
         let [first, second] = self.checks;
         writeln!(
             page,

@@ -41,6 +41,7 @@ pub mod round_trip;
 mod scsi2;
 pub mod session;
 pub(crate) mod show;
+pub(crate) mod status;
 pub(crate) mod superblock;
 pub(crate) mod temporary_key;
 pub(crate) mod times;
@@ -73,6 +74,8 @@ enum Verb {
     List(list::Args),
     /// Show a disk's identity, registrations and reservation
     Show(show::Args),
+    /// Show whether a disk's owner is alive, and which hosts wait for the disk
+    Status(status::Args),
     /// Check whether a disk is suitable as a quorum disk (read-only by default)
     Check(check::Args),
     /// The second side of `check --with`, which ssh starts
@@ -106,6 +109,7 @@ impl Args {
         match self.verb {
             Verb::List(args) => args.run(context),
             Verb::Show(args) => args.run(context),
+            Verb::Status(args) => args.run(context),
             Verb::Check(args) => args.run(context),
             Verb::CheckAgent => check::serve(context),
             Verb::Watch(args) => args.run(context),

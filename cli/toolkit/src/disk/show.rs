@@ -28,6 +28,9 @@ Examples:
 pub(crate) struct Args {
     #[command(flatten)]
     disk: DiskArg,
+    /// Print the steps that free a disk which qctl has left reserved
+    #[arg(long)]
+    how_to_free: bool,
 }
 
 impl Args {
@@ -65,7 +68,10 @@ impl Args {
             // Skip the log, because each read of an unresponsive disk would wait for its timeout.
             Some(why) => LogProbe::Unknown(why.message.clone()),
         };
-        let report = ShowReport::new(&session, capabilities, condition, content, recorded);
+        let report = ShowReport {
+            shows_freeing: self.how_to_free,
+            ..ShowReport::new(&session, capabilities, condition, content, recorded)
+        };
         match failure {
             None => {
                 context.output.report(&report)?;
@@ -106,6 +112,8 @@ struct ShowReport {
     content: Option<Contents>,
     recorded: LogProbe,
     freeing: Option<Freeing>,
+    /// Whether to print its steps even if the holder may be running.
+    shows_freeing: bool,
     /// The effect of preempting each key that does not belong to this host.
     preempts: Vec<(Key, Vec<String>)>,
     /// Whether `preempts` describes PREEMPT AND ABORT rather than PREEMPT.
@@ -135,6 +143,7 @@ impl ShowReport {
             freeing: (condition.reading())
                 .and_then(|reading| Freeing::of(session, reading, &recorded)),
             preempts: predict_preempt_effects(&condition, abort),
+            shows_freeing: false,
             abort,
             condition,
             content,
@@ -253,7 +262,7 @@ impl Report for ShowReport {
         }
         self.recorded.text(page)?;
         if let Some(freeing) = &self.freeing {
-            freeing.write_text(page)?;
+            freeing.write_text(page, &self.about.name, self.shows_freeing)?;
         }
         let verb = if self.abort {
             "PREEMPT AND ABORT"

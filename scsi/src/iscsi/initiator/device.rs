@@ -393,7 +393,7 @@ impl Nexus {
         }
     }
 
-    fn log_out(mut self, deadline: Instant) {
+    pub(super) fn log_out(mut self, deadline: Instant) {
         self.close(deadline);
     }
 

@@ -154,7 +154,7 @@ pub(crate) fn portal_probes(
     devices.collect()
 }
 
-fn bad_name(name: &str, why: String) -> OpenError {
+pub(super) fn bad_name(name: &str, why: String) -> OpenError {
     OpenError::BadName {
         name: Url::redact_for_display(name),
         why,
@@ -169,11 +169,22 @@ fn plan_sessions(
     let bad = |why| bad_name(name, why);
     let url = Url::parse(name).map_err(bad)?;
     let (_, number) = split_session(name).map_err(bad)?;
+    plan_sessions_of(name, &url, number, options)
+}
+
+/// Like [`plan_sessions`], for a name that has been parsed into `url` and a session's `number`.
+pub(super) fn plan_sessions_of(
+    name: &str,
+    url: &Url,
+    number: Option<u8>,
+    options: &Options<'_>,
+) -> Result<(Vec<SessionOptions>, Keyring), OpenError> {
+    let bad = |why| bad_name(name, why);
     let initiator = options.initiator.ok_or_else(|| {
         bad("an initiator name is required: use --initiator IQN, or set QCTL_INITIATOR".to_owned())
     })?;
     check_name(initiator).map_err(|why| bad(format!("--initiator: {why}")))?;
-    let keyring = load_keyring(&url, options)?;
+    let keyring = load_keyring(url, options)?;
     let chosen = options
         .chap_file
         .map(|_| keyring.choose(url.user.as_deref()));

@@ -26,7 +26,7 @@ pub struct Identity {
     pub initiator: String,
     /// The initiator's part of the session identifier.
     pub isid: Isid,
-    /// The target's name.
+    /// The target's name, which is empty for a discovery session.
     pub target: String,
     /// The initiator's credentials, or `None` to log in without authentication.
     pub credentials: Option<Credentials>,
@@ -145,8 +145,12 @@ impl Login {
     ) -> (Self, LoginRequest) {
         let mut text = Pairs::new();
         text.push("InitiatorName", identity.initiator.clone());
-        text.push("SessionType", "Normal");
-        text.push("TargetName", identity.target.clone());
+        if identity.target.is_empty() {
+            text.push("SessionType", "Discovery");
+        } else {
+            text.push("SessionType", "Normal");
+            text.push("TargetName", identity.target.clone());
+        }
         text.push(
             "AuthMethod",
             match (&identity.credentials, &identity.target_credentials) {

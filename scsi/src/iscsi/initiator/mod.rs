@@ -14,6 +14,7 @@
 //! | `connection` | TCP I/O, with a deadline on every wait |
 //! | `link` | login with redirects; liveness of the session |
 //! | `disk` | opening a URL as a disk |
+//! | `discovery` | the disks behind a portal |
 //! | `identify` | one login, and the identity of the unit behind it |
 //! | `reconnect` | a new session for a path that has none |
 //! | `device` | one session; reports its loss and logs in again, once per command |
@@ -29,6 +30,7 @@
 
 mod connection;
 mod device;
+mod discovery;
 mod disk;
 mod identify;
 mod link;
@@ -43,6 +45,7 @@ pub(crate) use disk::{open_disk, preview_arbiter};
 pub(crate) use url::split_session;
 
 pub use device::{ConnectError, IscsiDevice, Options};
+pub use discovery::discover;
 pub use login::LoginError;
 pub use url::{PORTALS_MAX, Portal, Url};
 

@@ -75,6 +75,27 @@ impl Url {
         passwords::redact(text)
     }
 
+    /// Parses `iscsi://` and one portal into a URL that has no target.
+    pub(super) fn for_discovery(text: &str) -> Result<Self, String> {
+        let authority = text
+            .strip_prefix("iscsi://")
+            .unwrap_or(text)
+            .trim_end_matches('/');
+        if passwords::is_in_url(text) {
+            return Err(passwords::REFUSAL.to_owned());
+        }
+        let (user, portals) = parse_authority(authority)?;
+        if portals.len() > 1 || authority.contains(['/', '?']) {
+            return Err("expected one portal, such as 192.0.2.7 or 192.0.2.7:3260".to_owned());
+        }
+        Ok(Self {
+            user,
+            portals,
+            target: String::new(),
+            lun: Lun([0; 8]),
+        })
+    }
+
     /// Parses a URL.
     ///
     /// # Errors
@@ -95,15 +116,7 @@ impl Url {
         let (authority, path) = rest
             .split_once('/')
             .ok_or("expected /TARGET/LUN after the portal")?;
-        let (user, portals) = match authority.rsplit_once('@') {
-            Some(("", _)) => return Err("expected a user name before @".to_owned()),
-            Some((user, portals)) => (Some(user.to_owned()), portals),
-            None => (None, authority),
-        };
-        let portals = parse_portals(portals)?;
-        if portals.len() > PORTALS_MAX {
-            return Err(format!("at most {PORTALS_MAX} portals are allowed"));
-        }
+        let (user, portals) = parse_authority(authority)?;
         let (target, lun) = path
             .rsplit_once('/')
             .ok_or("expected /LUN after the target name")?;
@@ -120,6 +133,19 @@ impl Url {
             lun,
         })
     }
+}
+
+fn parse_authority(authority: &str) -> Result<(Option<String>, Vec<Portal>), String> {
+    let (user, portals) = match authority.rsplit_once('@') {
+        Some(("", _)) => return Err("expected a user name before @".to_owned()),
+        Some((user, portals)) => (Some(user.to_owned()), portals),
+        None => (None, authority),
+    };
+    let portals = parse_portals(portals)?;
+    if portals.len() > PORTALS_MAX {
+        return Err(format!("at most {PORTALS_MAX} portals are allowed"));
+    }
+    Ok((user, portals))
 }
 
 /// Splits `?session=N` off a URL. Each number is a separate initiator port.

@@ -102,6 +102,10 @@ pub(crate) struct Args {
     /// Leave out PREEMPT AND ABORT, on which some targets hang
     #[arg(long, requires = "destructive")]
     no_abort: bool,
+    /// Do not count it as a fault that the disk loses its reservation with its power, because the
+    /// hosts will run with the same option
+    #[arg(long, conflicts_with_all = ["leave_mark", "after_power_cycle", "cleanup"])]
+    accept_no_aptpl: bool,
     /// Leave a registration behind, to be found after a power cycle of the target
     #[arg(long, requires = "destructive")]
     leave_mark: bool,
@@ -221,6 +225,11 @@ impl Args {
         }
         if self.destructive || self.after_power_cycle {
             check.audit = Some(record_audit_event(&mut session, "CHECK", &before));
+        }
+        if self.accept_no_aptpl {
+            check
+                .remarks
+                .extend(read_only::waive_aptpl(&mut check.points));
         }
         let may_write = self.destructive && !interrupts.is_interrupted() && !check.is_unfit();
         let rewritten = self.choose_test_block(&session).ok().filter(|_| may_write);

@@ -138,6 +138,16 @@ fn check_aptpl(can: &Capabilities, defects: &[Defect]) -> Point {
     }
 }
 
+/// Removes the points about APTPL that have not passed, and returns a remark if there were any.
+pub(super) fn waive_aptpl(points: &mut Vec<Point>) -> Option<String> {
+    let is_waived = |it: &mut Point| it.name.starts_with("aptpl-") && it.answer != Answer::Passed;
+    (points.extract_if(.., is_waived).count() > 0).then(|| {
+        "accepted without APTPL: after a power loss the disk is open to all hosts, and each host \
+         needs --accept-no-aptpl"
+            .to_owned()
+    })
+}
+
 /// Returns the limitations that do not prevent the disk from serving as a quorum disk.
 pub(super) fn quirks(can: &Capabilities) -> Vec<String> {
     let mut quirks = Vec::new();

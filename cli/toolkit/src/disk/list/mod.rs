@@ -1,7 +1,7 @@
 //! `qctl disk list`: lists this host's disks that can have reservations, and the privileges that
 //! this process lacks for each operation. Reads sysfs, which needs no privileges.
 //!
-//! No disk is opened and no command is sent, except with `--reservations`.
+//! No disk is opened and no command is sent, except with `--reservations` or `--portal`.
 
 mod privileges;
 pub(crate) mod reservations;
@@ -37,16 +37,25 @@ the command exits with that error's code after printing the others.
 Examples:
   qctl disk list
   qctl disk list --reservations
+  qctl disk list --portal 192.0.2.7
   qctl --json disk list | jq -r '.disks[] | select(.uses == []) | .name'")]
 pub(crate) struct Args {
     /// Ask each disk who holds it
-    #[arg(long)]
+    #[arg(long, group = "asks")]
     reservations: bool,
+    /// List the disks of an iSCSI portal's targets instead, each with its URL and its holder
+    #[arg(
+        long,
+        value_name = "[USER@]HOST[:PORT]",
+        group = "asks",
+        conflicts_with = "disks"
+    )]
+    portal: Option<String>,
     /// With --reservations: ask these disks instead of all disks of this host
     #[arg(value_name = "DISK", requires = "reservations")]
     disks: Vec<String>,
     /// How long one command may take
-    #[arg(long, value_name = "DURATION", default_value = "10s", requires = "reservations",
+    #[arg(long, value_name = "DURATION", default_value = "10s", requires = "asks",
           value_parser = crate::common::args::parse_positive_duration)]
     timeout: Duration,
 }
@@ -93,8 +102,12 @@ enum KindName {
 impl Args {
     /// Prints the disks.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        if self.reservations {
-            let named = self.disks.into_iter().map(|name| DiskInfo {
+        if self.reservations || self.portal.is_some() {
+            let names = match &self.portal {
+                Some(portal) => disks_of_portal(portal, self.timeout, context)?,
+                None => self.disks,
+            };
+            let named = names.into_iter().map(|name| DiskInfo {
                 name,
                 identity: Identity::default(),
             });
@@ -109,6 +122,33 @@ impl Args {
         context.output.report(&List { disks, privileges })?;
         Ok(Exit::Done)
     }
+}
+
+/// Returns the URLs of a portal's disks, of which there is at least one.
+fn disks_of_portal(
+    portal: &str,
+    bound: Duration,
+    context: &Context,
+) -> Result<Vec<String>, Failure> {
+    let options = scsi::disk::Options {
+        bound,
+        ..Default::default()
+    };
+    let url = format!("iscsi://{}", portal.trim_start_matches("iscsi://"));
+    let urls = super::opening::open_by(
+        &url,
+        &context.global,
+        &options,
+        scsi::iscsi::initiator::discover,
+    )?;
+    if urls.is_empty() {
+        return Err(Failure::new(
+            Exit::NoSuch,
+            format!("{url} offers no disk to this host"),
+            "map a LUN to this host's initiator name on the target",
+        ));
+    }
+    Ok(urls)
 }
 
 /// Returns this host's disks under their kernel names.

@@ -19,7 +19,7 @@ use crate::iscsi::negotiation::Parameters;
 use crate::iscsi::pdu::{
     Async, AsyncEvent, Counters, DataIn, DataOut, LogoutReason, LogoutRequest, Lun, NO_TAG, NopIn,
     NopOut, R2t, Reject, RejectReason, Request, Residual, Response, ScsiCommand, ScsiResponse,
-    TaskAnswer, TaskAttribute, TaskFunction, TaskRequest,
+    TaskAnswer, TaskAttribute, TaskFunction, TaskRequest, TextRequest, TextResponse,
 };
 use crate::iscsi::serial::Serial;
 use crate::wire::cdb::Cdb;
@@ -126,6 +126,31 @@ pub struct Session {
 }
 
 impl Session {
+    /// Asks a discovery session for all targets, or with a response's `transfer_tag` for the rest.
+    pub(super) fn send_targets(&self, transfer_tag: u32) -> Request {
+        let text: &[u8] = if transfer_tag == NO_TAG {
+            b"SendTargets=All\0"
+        } else {
+            b""
+        };
+        Request::Text(TextRequest {
+            immediate: true,
+            is_final: true,
+            more: false,
+            lun: self.lun,
+            task_tag: self.next_tag,
+            transfer_tag,
+            cmd_sn: self.cmd_sn,
+            exp_stat_sn: self.exp_stat_sn,
+            text: text.to_vec(),
+        })
+    }
+
+    /// Counts a response to [`Self::send_targets`].
+    pub(super) fn acknowledge_text(&mut self, response: &TextResponse) {
+        self.exp_stat_sn = response.counters.stat_sn.next();
+    }
+
     /// Creates a session from a completed login.
     #[must_use]
     pub fn new(logged_in: &LoggedIn, lun: Lun) -> Self {
