@@ -45,6 +45,15 @@ fn unit_starts_if_the_disk_was_there_before_systemd_and_delays_no_boot() {
 }
 
 #[test]
+fn run_unit_takes_any_disk_and_removes_an_address_that_is_left() {
+    let unit = unit("qctl-run@.service");
+    let has = |name, text| settings(&unit).any(|it| it.0 == name && it.1.contains(text));
+    assert!(!has("Requires", ".device"));
+    assert!(has("ExecStart", " ${QCTL_DISK} "));
+    assert!(has("ExecStopPost", "arbitrate --clean-up"));
+}
+
+#[test]
 fn run_unit_does_not_sandbox_the_service() {
     let unit = unit("qctl-run@.service");
     let restricts = |setting: &str| {

@@ -19,6 +19,7 @@ SOURCES = [
 MOUNTING = (
     "qctl arbitrate /dev/mapper/data --cluster alpha --node 1 --mount /dev/mapper/data:/srv/q"
 )
+ADDRESS_TESTS = "cli/tests/arbitrate/address.rs"
 LOG_IN_A_FILE = "tests/lab/cases/mounts/a_log_in_a_file_serves_on_ext4_and_ntfs"
 
 # The commands that need more than this lab has: the page, their beginning, and what runs them. That
@@ -27,6 +28,8 @@ ELSEWHERE = [
     ("arbitrate.md", 'unit="qctl-run@', "tests/labs/arbitrate-units-lab"),
     ("arbitrate.md", 'systemctl edit "$unit"', "tests/labs/arbitrate-units-lab"),
     ("arbitrate.md", 'systemctl enable --now --no-block "$unit"', "tests/labs/arbitrate-units-lab"),
+    ("arbitrate.md", "qctl arbitrate --clean-up DISK", ADDRESS_TESTS),
+    ("arbitrate.md", MOUNTING.replace("--mount", "--again --mount"), ADDRESS_TESTS),
     ("arbitrate.md", f"{MOUNTING} -- qctl log create", LOG_IN_A_FILE),
     ("arbitrate.md", f"{MOUNTING} --log", LOG_IN_A_FILE),
     ("pacemaker.md", "pcs stonith create disks fence_qctl", "tests/labs/pacemaker-lab"),

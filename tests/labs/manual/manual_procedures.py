@@ -214,6 +214,7 @@ def start_both(lab: Lab, line: Command | Variant) -> tuple[Process, Process]:
 @follows(
     "arbitrate.md#run-a-service",
     "arbitrate.md#after-a-stop",
+    "arbitrate.md#monitoring",
     "arbitrate.md#hand-over",
     "arbitrate.md#change-the-timeouts-of-a-log",
     "arbitrate.md#what-happened",
@@ -222,6 +223,7 @@ def life_of_a_service(
     lab: Lab,
     arbitrate: Command,
     show: Command,
+    status: Command,
     held: Command,
     hand_over: Command,
     create: Command,
@@ -230,6 +232,7 @@ def life_of_a_service(
     history: Command,
 ) -> None:
     first, second = start_both(lab, arbitrate)
+    lab.run("c", status)
     lab.run("a", held, prints="2")
     lab.run("a", hand_over)
     expect(lab.service(2)[0] == "b", "node 2 has taken the service")
