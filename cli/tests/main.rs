@@ -5,6 +5,7 @@
 mod arbitrate;
 mod bench;
 mod disk;
+mod elect;
 #[path = "common/folder.rs"]
 mod folder;
 mod iscsi;

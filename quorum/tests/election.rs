@@ -6,6 +6,7 @@ mod errors;
 mod following;
 mod gated;
 mod hangs;
+mod key_values;
 mod settling;
 
 use qlog::{Cluster, Format, Storage};

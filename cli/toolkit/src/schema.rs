@@ -4,6 +4,7 @@
 //! become the descriptions that users read. A field is required unless it has
 //! `skip_serializing_if`.
 
+use crate::arbitrate::elect::protocol as elect;
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure, FailureDocument};
 use crate::common::schema::{
@@ -33,6 +34,8 @@ const SCHEMAS: &[(&str, SchemaGenerator)] = &[
     ("arbitrate", document_schema::<arbitrate::record::Record>),
     ("bench", document_schema::<bench::events::Document<'_>>),
     ("demo", document_schema::<demo::events::DemoEvent>),
+    ("elect-message", document_schema::<elect::Message>),
+    ("elect-request", request_schema),
     ("error", error_schema),
     (
         "disk-list",
@@ -199,6 +202,11 @@ impl Args {
             .print_raw(format!("{:#}\n", generate(&name)).as_bytes())?;
         Ok(Exit::Done)
     }
+}
+
+/// Generates the schema of a request to `qctl elect`, which need not name its schema.
+fn request_schema(name: &str) -> Value {
+    finalize_schema(name, inlined_schema::<elect::Request>().to_value())
 }
 
 /// Generates the schema of a failure that has no result.

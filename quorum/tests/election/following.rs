@@ -192,3 +192,27 @@ fn ordinary_checkpoint_exposes_an_outdated_node_too() {
     });
     assert_eq!(error.unwrap().kind(), ErrorKind::BadLog);
 }
+
+#[test]
+fn deposed_leader_does_not_name_itself_although_its_log_does() {
+    let disk = Disk::new().unwrap();
+    let (election, other) = (node(&disk, 1), node(&disk, 2));
+    let leader = ok(election.campaign());
+    let leading = read_until(&election, |it| it.leader.is_some());
+    // Every command of an emulated disk waits for this lock.
+    let file = File::open(disk.host_files(1).with_file_name("disk")).unwrap();
+    read_until(&other, |it| it.leader.is_some());
+    file.lock().unwrap();
+    block_on(leader.lost());
+    assert_eq!(ok(election.read(|_| ())).leader, None);
+    assert_eq!(ok(election.watch(&leading, |_| ())).leader, None);
+    file.unlock().unwrap();
+    block_on(election.withdrawn());
+    assert_eq!(ok(election.leader()), None);
+    assert_eq!(ok(other.read(|_| ())).leader, leading.leader);
+
+    drop((leader, election));
+    let restarted = node(&disk, 1);
+    let _campaign = restarted.campaign();
+    assert_eq!(ok(restarted.read(|_| ())).leader, None);
+}

@@ -32,6 +32,8 @@ ELSEWHERE = [
     ("arbitrate.md", MOUNTING.replace("--mount", "--again --mount"), ADDRESS_TESTS),
     ("arbitrate.md", f"{MOUNTING} -- qctl log create", LOG_IN_A_FILE),
     ("arbitrate.md", f"{MOUNTING} --log", LOG_IN_A_FILE),
+    ("elect.md", "qctl elect --create-log 'emu:", "cli/tests/elect/examples.rs"),
+    ("elect.md", "qctl disk hand-over", "cli/tests/elect/leading.rs"),
     ("pacemaker.md", "pcs stonith create disks fence_qctl", "tests/labs/pacemaker-lab"),
     ("pacemaker.md", "pcs resource create quorum ocf:qctl:QuorumDisk", "tests/labs/pacemaker-lab"),
     ("pacemaker.md", "pcs constraint colocation add db with quorum", "tests/labs/pacemaker-lab"),

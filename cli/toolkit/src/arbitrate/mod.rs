@@ -1,12 +1,13 @@
 //! `qctl arbitrate`: takes the disk, defends it, and runs a command while this node owns it.
 //!
 //! * [`setup`]: turns the arguments into settings for the disk, the protocol and the node.
+//! * [`elect`], [`options`]: `qctl elect`, and the options that both commands have.
 //! * [`node_number`]: the default of `--node`.
 //! * [`session`]: the main loop, which feeds events to `Tenancy` and executes its outputs.
 //! * [`again`], [`signals`]: the next attempt after a loss (`--again`), and what prevents it.
 //! * [`address`], [`health`]: the command's floating address and its health check.
 //! * [`mount`]: the file system that the owner mounts (`--mount`).
-//! * [`site`], [`command_record`]: what the next start needs to clean up after a kill.
+//! * [`command_cgroup`], [`site`], [`command_record`]: what the next start needs to clean up after a kill.
 //! * [`quorum_log`]: the log that the owner claims and parks in (`--log`).
 //! * [`log_placement`]: refusing a log that other nodes cannot share.
 //! * [`other_times`], [`retime`]: refusing a log with other times, and `qctl log retime`.
@@ -21,7 +22,9 @@
 
 mod address;
 mod again;
+mod command_cgroup;
 mod command_record;
+pub(crate) mod elect;
 mod erasing;
 mod event_text;
 mod events;
@@ -33,6 +36,7 @@ mod log_verifier;
 mod mount;
 mod node_number;
 mod option_check;
+mod options;
 mod other_times;
 mod outcome;
 mod phrases;
@@ -53,24 +57,23 @@ mod tools;
 pub(crate) mod units;
 
 use crate::common::exit::{Exit, Failure};
-use crate::common::output::ResultsDestination;
 use crate::common::{Context, program};
 use crate::disk::times::DEFAULT_CLUSTER_NAME;
 use crate::metrics;
 use again::Attempt;
 use live_status::LiveStatus;
+use options::{DiskConsents, EventOptions, IdentityOptions, TimesOptions};
 use other_times::Contender;
 use quorum_arbiter::disk::exclusion::Exclusion;
 use quorum_arbiter::process::memory;
 use quorum_protocol::arbitration::Config;
-use setup::{ModeArg, ProfileArg};
+use setup::ModeArg;
 use signals::Signals;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use systemd::ServiceManager;
-use timeline::TimeColumn;
 
 /// `qctl arbitrate`.
 #[derive(clap::Args, Debug)]
@@ -122,24 +125,13 @@ pub(crate) struct Args {
     /// timings, and the disk admits any host's writes after each stop and during each challenge
     #[arg(long, value_enum, default_value = "pr")]
     mode: ModeArg,
-    /// The timing profile: classic, medium, default or fast. Must be the same on every node of the
-    /// cluster; `qctl log retime` changes that of a log
-    #[arg(long, default_value = "default")]
-    profile: ProfileArg,
-    /// Instead of a profile, use timings that replace a dead owner within this time. Must be the
-    /// same on every node of the cluster; `qctl sim times --takeover DURATION` prints the timings
-    #[arg(long, value_name = "DURATION", conflicts_with = "profile", value_parser = crate::common::args::parse_positive_duration)]
-    takeover: Option<Duration>,
+    #[command(flatten)]
+    times: TimesOptions,
     /// The cluster's name. Nodes with different names or timings treat each other as foreign
     #[arg(long, value_name = "NAME", default_value = DEFAULT_CLUSTER_NAME)]
     cluster: String,
-    /// Only if the disk has this WWID. Needed once if DISK has led to another disk when this host
-    /// last contended
-    #[arg(long, value_name = "WWID")]
-    wwid: Option<String>,
-    /// This node's number in the cluster, 1 to 255 [default: derived from this machine's ID]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
-    node: Option<u8>,
+    #[command(flatten)]
+    identity: IdentityOptions,
     /// Keep contending while another node holds the disk, for at most DURATION if given
     #[arg(long, value_name = "DURATION", num_args = 0..=1, require_equals = true,
           value_parser = crate::common::args::parse_positive_duration)]
@@ -160,23 +152,13 @@ pub(crate) struct Args {
     /// PREEMPT instead of PREEMPT AND ABORT, for targets that hang in the latter
     #[arg(long)]
     no_abort: bool,
-    /// Continue even if the target loses reservations on power loss. Any node can then write until
-    /// the owner has reserved the disk again
-    #[arg(long)]
-    accept_no_aptpl: bool,
-    /// Continue even if the disk has neither a LUN reset nor PREEMPT AND ABORT. An earlier owner's
-    /// queued write can then overwrite this node's data
-    #[arg(long)]
-    accept_no_barrier: bool,
+    #[command(flatten)]
+    consents: DiskConsents,
     /// Remove the registrations of another cluster, and take its disk unless qctl defends it
     #[arg(long)]
     evict_foreign: bool,
     #[command(flatten)]
     holder_times: crate::disk::holder_times::HolderTimes,
-    /// Take the disk even if it has the signature of SBD, sanlock, OCFS2, GFS2, VMFS or Oracle ASM.
-    /// Any host that still uses it is locked out
-    #[arg(long)]
-    accept_shared_content: bool,
     /// The quorum log: `disk` for a log on the disk itself, or a file or block device (see
     /// `qctl log create`). The owner claims the next epoch before CMD starts. A clean stop parks
     /// the disk instead of releasing it: the disk stays held, and the next node takes it
@@ -213,14 +195,8 @@ pub(crate) struct Args {
     /// Only check the options against this host and the disk, for `qctl check-units`
     #[arg(long, hide = true)]
     check_options: bool,
-    /// Where to write events: stdout, stderr, none, or a file to append to. Redirecting them leaves
-    /// standard output to CMD
-    #[arg(long, value_name = "WHERE", default_value = "stdout")]
-    events: ResultsDestination,
-    /// Begin each line of events with the date and time in UTC, instead of the seconds since the
-    /// start
-    #[arg(long)]
-    timestamps: bool,
+    #[command(flatten)]
+    events: EventOptions,
     /// Serve Prometheus metrics on this address and port, or on this local port
     #[arg(long, value_name = "ADDRESS")]
     metrics: Option<metrics::Address>,
@@ -249,15 +225,6 @@ impl Args {
         program::check_program_runnable(&self.command)
     }
 
-    /// Returns how the events of an attempt that began at `began_ns` show their time.
-    const fn time_column(&self, began_ns: u64) -> TimeColumn {
-        if self.timestamps {
-            TimeColumn::TimeOfDay
-        } else {
-            TimeColumn::Since(began_ns)
-        }
-    }
-
     /// Starts the metrics server, if requested, and returns a note with its URL.
     fn serve_metrics(&self, status: &Arc<LiveStatus>) -> Result<Option<String>, Failure> {
         let Some(address) = self.metrics else {
@@ -279,7 +246,7 @@ impl Args {
         // Block signals first so that all threads inherit the mask. Opening a disk may start a
         // thread.
         let signals = Arc::new(session::block_signals()?);
-        context.output.redirect_results(&self.events)?;
+        context.output.redirect_results(&self.events.destination)?;
         self.validate()?;
         if !self.command.is_empty() {
             // The keeper relies on this process to keep the program in memory.

@@ -22,7 +22,6 @@ use quorum_arbiter::setup::{
 };
 use quorum_arbiter::text::advice::unmount_caution;
 use quorum_protocol::arbitration::{Config, Mode, NodeNumber, Policy};
-use quorum_protocol::times::{Demand, Times};
 use scsi::disk::{ArbiterPreview, Disk, Options, Purpose, preview_arbiter};
 use scsi::reservation::{Answer, Verb};
 use std::cell::Cell;
@@ -76,16 +75,20 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     let to_mount = args.mount.as_ref().map(|mount| mount.source());
     let known = super::again::known_disk();
     let host = simulated_host_dir(args);
-    let known_disks = known_disks(&args.cluster, args.wwid.as_deref(), host.as_deref());
+    let known_disks = known_disks(
+        &args.cluster,
+        args.identity.wwid.as_deref(),
+        host.as_deref(),
+    );
     let mut guards = guards(to_mount);
     guards.known_disks = Some(&known_disks);
-    if let Some(wwid) = &args.wwid {
+    if let Some(wwid) = &args.identity.wwid {
         guards.expected = ExpectedDisk::Wwid(wwid);
     }
     if let Some(name) = &known {
         guards.expected = ExpectedDisk::UniqueName(name);
     }
-    if args.accept_shared_content {
+    if args.consents.accept_shared_content {
         guards.shared_content = SharedContent::Unchecked;
     }
     let running = Cell::new(None);
@@ -114,7 +117,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
         remove_dead_paths(checked.disk());
         exclusion = crate::disk::exclusion::require_for_arbiter(checked.disk(), &context.global)?;
     }
-    let times = resolve_timings(args, mode)?;
+    let times = args.times.resolve(mode)?;
     let (mut ready, warnings) = checked.drain().map_err(refusal)?;
     let disk = ready.disk();
     let mut remarks = std::mem::take(&mut disk.remarks);
@@ -122,7 +125,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     if disk.identity.wwid.is_none() {
         remarks.push(setup::no_wwid_warning(disk));
     }
-    let (node, default_node) = match args.node {
+    let (node, default_node) = match args.identity.node {
         Some(node) => (NodeNumber(node), None),
         None => {
             let default = DefaultNode::of(disk, host.as_deref());
@@ -196,8 +199,11 @@ pub(super) fn known_disks(cluster: &str, wwid: Option<&str>, host: Option<&Path>
 }
 
 pub(super) fn site(args: &Args, disk: &Disk) -> Result<Site, Failure> {
-    let host = simulated_host_dir(args);
-    let (_, runtime_dir) = setup::directories(disk, host.as_deref()).map_err(refusal)?;
+    site_on(simulated_host_dir(args).as_deref(), disk)
+}
+
+pub(super) fn site_on(simulated_host: Option<&Path>, disk: &Disk) -> Result<Site, Failure> {
+    let (_, runtime_dir) = setup::directories(disk, simulated_host).map_err(refusal)?;
     let nexuses = disk.paths.iter().flat_map(|path| path.lock_names.clone());
     let names = disk.paths.iter().map(|path| &path.name).chain([&disk.name]);
     Ok(Site {
@@ -227,7 +233,7 @@ fn open_without_leftovers(
     open(args, context, purpose)
 }
 
-fn remove_leftovers(site: &Site) -> Result<Leftovers, Failure> {
+pub(super) fn remove_leftovers(site: &Site) -> Result<Leftovers, Failure> {
     let mut leftovers = Leftovers::default();
     let result = leftovers.remove(site);
     // These are no events, because a guard may still refuse the start.
@@ -384,22 +390,13 @@ pub(super) fn refusal(error: SetupError) -> Failure {
     }
 }
 
-/// Returns the profile's timings, or derives timings from `--takeover`. Derived timings depend only
-/// on the requested takeover time, so that all nodes compute the same values.
-fn resolve_timings(args: &Args, mode: Mode) -> Result<Times, Failure> {
-    match args.takeover {
-        None => Ok(args.profile.0.times(mode)),
-        Some(takeover) => crate::disk::times::solve(&Demand::for_takeover(mode, takeover)),
-    }
-}
-
 fn policy(args: &Args) -> Policy {
     Policy {
         wait: args.wait.is_some() || args.again,
         no_preempt: args.no_preempt,
         no_abort: args.no_abort,
-        accept_no_aptpl: args.accept_no_aptpl,
-        accept_no_barrier: args.accept_no_barrier,
+        accept_no_aptpl: args.consents.accept_no_aptpl,
+        accept_no_barrier: args.consents.accept_no_barrier,
         evict_foreign: args.evict_foreign,
         eviction_wait: Duration::ZERO,
         others_are_down: false,
@@ -462,10 +459,11 @@ fn start_event(args: &Args, disk: &Disk, settings: &Settings) -> What {
         why: why.to_owned(),
         cluster: args.cluster.clone(),
         profile: args
+            .times
             .takeover
             .is_none()
-            .then(|| args.profile.0.name().to_owned()),
-        takeover_ms: args.takeover.map(ms),
+            .then(|| args.times.profile.0.name().to_owned()),
+        takeover_ms: args.times.takeover.map(ms),
         paths: settings.config.paths,
         defend_interval_ms: ms(times.defend_interval),
         challenge_wait_ms: ms(times.challenge_wait),

@@ -26,7 +26,7 @@ const CLUSTER_TASKS: [(&str, &[&str]); 3] = [
 const TOOLKIT_TASKS: [(&str, &[&str]); 3] = [
     (
         "Work with quorum disks",
-        &["disk", "log", "arbitrate", "pacemaker"],
+        &["disk", "log", "arbitrate", "elect", "pacemaker"],
     ),
     ("Try out and measure", &["demo", "target", "sim", "bench"]),
     ("Reference", &["version", "schema", "completions", "man"]),

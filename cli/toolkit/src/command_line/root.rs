@@ -28,6 +28,8 @@ enum Command<V: Variant> {
     Log(log::Args),
     /// Take ownership of a disk, and run a command while this host owns it
     Arbitrate(Box<arbitrate::Args>),
+    /// Elect one leader among the programs that share a disk, and store its keys there
+    Elect(Box<arbitrate::elect::Args>),
     #[command(flatten)]
     More(V::Commands),
     /// Import a Pacemaker configuration; fence and resource agents for Pacemaker
@@ -81,6 +83,7 @@ impl<V: Variant> Cli<V> {
                 context,
             ),
             Command::Arbitrate(args) => args.run(context),
+            Command::Elect(args) => args.run(context),
             Command::More(command) => command.run(context),
             Command::Pacemaker(args) => args.run(context),
             Command::Bench(args) => args.run(context),

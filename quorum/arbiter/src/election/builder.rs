@@ -198,6 +198,16 @@ impl Builder {
         self
     }
 
+    /// Opens the disk with another function, through which `qctl` traces its commands.
+    #[doc(hidden)]
+    pub fn open_disk_with(
+        mut self,
+        open: impl Fn(&str, &Options<'_>) -> Result<Disk, OpenError> + Send + Sync + 'static,
+    ) -> Self {
+        self.open_disk = Arc::new(open);
+        self
+    }
+
     /// Checks the settings and the disk, and replays the log. It blocks, and changes nothing.
     /// The election then follows the log until it is dropped.
     ///
@@ -234,11 +244,7 @@ impl Builder {
         if !(1 << 20..=256 << 20).contains(&self.log_bytes) {
             return Err("a log needs from 1 MiB to 256 MiB".to_owned());
         }
-        if self.advertised.len() > VALUE_BYTES_MAX {
-            return Err(format!(
-                "a node can advertise at most {VALUE_BYTES_MAX} bytes"
-            ));
-        }
+        check_advertised(&self.advertised)?;
         if self.node == 0 {
             return Err("node numbers begin at 1".to_owned());
         }
@@ -247,6 +253,15 @@ impl Builder {
         }
         Ok(())
     }
+}
+
+pub(super) fn check_advertised(value: &[u8]) -> Result<(), String> {
+    if value.len() > VALUE_BYTES_MAX {
+        return Err(format!(
+            "a node can advertise at most {VALUE_BYTES_MAX} bytes"
+        ));
+    }
+    Ok(())
 }
 
 impl fmt::Debug for Builder {

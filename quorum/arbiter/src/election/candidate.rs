@@ -3,6 +3,7 @@
 use super::callbacks::Callbacks;
 use super::events::{Events, Level};
 use super::log_format::{self, Contents};
+use super::own_term::OwnTerm;
 use super::stopwatch::Stopwatch;
 use super::term::Message;
 use super::{Builder, Error, ErrorKind};
@@ -31,6 +32,9 @@ pub(super) struct Candidate {
     pub(super) epochs: EpochFile,
     pub(super) events: Events,
     pub(super) latest_term: Mutex<Option<Sender<Message>>>,
+    pub(super) own_term: OwnTerm,
+    /// The value that the next claim of the log publishes.
+    pub(super) advertised: Mutex<Vec<u8>>,
     pub(super) callbacks: Callbacks,
     pub(super) follower_stopwatch: Arc<Stopwatch>,
     pub(super) fetcher_stopwatch: Arc<Stopwatch>,
@@ -67,6 +71,8 @@ impl Candidate {
             settings,
             events: Events::start(&options)?,
             latest_term: Mutex::default(),
+            own_term: OwnTerm::default(),
+            advertised: Mutex::new(options.advertised.clone()),
             callbacks: Callbacks::new(),
             fetcher_stopwatch: follower_stopwatch.sibling(),
             follower_stopwatch,
@@ -109,8 +115,10 @@ impl Candidate {
             return Err(self.lost_log());
         } else if !self.options.creates_log {
             let why = format!("{} is blank", self.options.disk);
-            let advice = "if it is the right disk, use `Builder::create_log_if_blank`";
-            return Err(Error::new(ErrorKind::NoLog, why).advise(advice));
+            return Err(Error::new(ErrorKind::NoLog, why).advise_each(
+                "if it is the right disk, use `Builder::create_log_if_blank`",
+                "if it is the right disk, add --create-log",
+            ));
         }
         Ok(contents)
     }
@@ -196,10 +204,15 @@ impl Candidate {
             let holder = state.reservation.and_then(|held| held.key);
             let key = holder.filter(|_| holder == claimant);
             let leader = key.and_then(|key| self.node_of(key));
-            if is_done(leader) {
+            if is_done(leader.filter(|node| self.may_lead(*node, None))) {
                 return Ok(());
             }
         }
+    }
+
+    /// Returns `false` if the disk names this node as the leader, although it does not lead.
+    pub(super) fn may_lead(&self, node: u8, term: Option<u64>) -> bool {
+        node != self.options.node || !self.own_term.rules_out(term)
     }
 
     pub(super) fn open_reader(&self) -> Result<LunReader, Error> {
@@ -239,8 +252,10 @@ fn open(options: &Builder, purpose: Purpose) -> Result<Disk, Error> {
     let opened = (options.open_disk)(&options.disk, &options.access.options(purpose));
     opened.map_err(|error| {
         if matches!(error, scsi::disk::OpenError::BadName { .. }) {
-            let advice = "see `Election::builder`, `Builder::access` and `Builder::with_env`";
-            return Error::new(ErrorKind::InvalidInput, error).advise(advice);
+            return Error::new(ErrorKind::InvalidInput, error).advise_each(
+                "see `Election::builder`, `Builder::access` and `Builder::with_env`",
+                "qctl disk list   (the disks of this host)",
+            );
         }
         Error::unavailable(error)
     })

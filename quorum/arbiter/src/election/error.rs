@@ -15,8 +15,15 @@ use std::sync::Arc;
 pub struct Error {
     kind: ErrorKind,
     cause: Arc<dyn StdError + Send + Sync>,
-    advice: Option<&'static str>,
+    advice: Option<Advice>,
     in_doubt: Option<InDoubt>,
+}
+
+/// The next step, for the author of a program and for the operator of `qctl elect`.
+#[derive(Clone, Copy)]
+struct Advice {
+    in_program: &'static str,
+    on_command_line: &'static str,
 }
 
 /// What a program can conclude from an [`Error`].
@@ -107,6 +114,14 @@ impl Error {
         self.in_doubt
     }
 
+    /// Returns the cause and the next step, as `qctl elect` shows them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_command_line(&self) -> (String, Option<&'static str>) {
+        let advice = self.advice.map(|it| it.on_command_line);
+        (self.cause.to_string(), advice)
+    }
+
     pub(super) fn new(kind: ErrorKind, cause: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
         Self {
             kind,
@@ -116,8 +131,19 @@ impl Error {
         }
     }
 
-    pub(super) const fn advise(mut self, advice: &'static str) -> Self {
-        self.advice = Some(advice);
+    pub(super) const fn advise(self, advice: &'static str) -> Self {
+        self.advise_each(advice, advice)
+    }
+
+    pub(super) const fn advise_each(
+        mut self,
+        in_program: &'static str,
+        on_command_line: &'static str,
+    ) -> Self {
+        self.advice = Some(Advice {
+            in_program,
+            on_command_line,
+        });
         self
     }
 
@@ -144,7 +170,10 @@ impl Error {
     /// Returns the error of commits that the end of `term` has interrupted.
     pub(super) fn interrupted(term: u64, why: &'static str) -> Self {
         Self::new(ErrorKind::OutcomeUnknown, why)
-            .advise("call `Election::settle` before repeating a commit")
+            .advise_each(
+                "call `Election::settle` before repeating a commit",
+                "settle the term before repeating the write",
+            )
             .doubting(InDoubt::new(term, None))
     }
 
@@ -169,8 +198,10 @@ impl Error {
 
     pub(super) fn from_setup(error: SetupError) -> Self {
         match error {
-            SetupError::SharedContent(_) => Self::new(ErrorKind::InUse, error)
-                .advise("use another disk, or see `Builder::accept_shared_content`"),
+            SetupError::SharedContent(_) => Self::new(ErrorKind::InUse, error).advise_each(
+                "use another disk, or see `Builder::accept_shared_content`",
+                "use another disk, or see --accept-shared-content",
+            ),
             SetupError::InUse(_) | SetupError::HiddenMount(_) | SetupError::OpenForWriting(_) => {
                 Self::new(ErrorKind::InUse, error).advise("use a disk that nothing else uses")
             }
@@ -180,9 +211,10 @@ impl Error {
             SetupError::OtherDisk(_) | SetupError::OpenHangs(_) | SetupError::FlushHangs(_) => {
                 Self::unavailable(error)
             }
-            SetupError::MovedDisk(_) => Self::new(ErrorKind::InvalidInput, error).advise(
+            SetupError::MovedDisk(_) => Self::new(ErrorKind::InvalidInput, error).advise_each(
                 "name that disk; if all nodes have changed to the new one, see \
                  `Builder::accept_wwid`",
+                "name that disk; if all nodes have changed to the new one, pass --wwid",
             ),
             SetupError::NotEnforced(_) | SetupError::Unfit(_) => {
                 Self::new(ErrorKind::Unsupported, error)
@@ -227,8 +259,16 @@ impl Error {
                  times, run or repeat `qctl log retime`",
             ),
             Refused::OtherProtocol => (ErrorKind::InUse, "find their owner with `qctl disk show`"),
-            Refused::NoAptpl => (ErrorKind::Unsupported, "see `Builder::accept_no_aptpl`"),
-            Refused::NoBarrier => (ErrorKind::Unsupported, "see `Builder::accept_no_barrier`"),
+            Refused::NoAptpl => {
+                return Self::new(ErrorKind::Unsupported, why.to_string())
+                    .advise_each("see `Builder::accept_no_aptpl`", "see --accept-no-aptpl");
+            }
+            Refused::NoBarrier => {
+                return Self::new(ErrorKind::Unsupported, why.to_string()).advise_each(
+                    "see `Builder::accept_no_barrier`",
+                    "see --accept-no-barrier",
+                );
+            }
             Refused::Unsupported(_) => (ErrorKind::Unsupported, "run `qctl disk check`"),
             Refused::DuplicateNode { .. } => (
                 ErrorKind::InvalidInput,
@@ -286,7 +326,8 @@ const VERIFY: &str = "run `qctl log verify` on the disk";
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.cause)?;
-        self.advice.map_or(Ok(()), |advice| write!(f, "; {advice}"))
+        self.advice
+            .map_or(Ok(()), |it| write!(f, "; {}", it.in_program))
     }
 }
 

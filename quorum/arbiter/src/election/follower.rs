@@ -73,9 +73,15 @@ impl<S: State + 'static> Follower<S> {
         view: impl FnOnce(&S) -> T + Send + 'static,
     ) -> Pending<Result<Reading<T>, Error>> {
         let (callbacks, mut view, mut is_first) = (self.candidate.callbacks, Some(view), true);
+        let candidate = Arc::clone(&self.candidate);
         let pending = self.request(Instant::ZERO, move |outcome| {
             let ends_at_outage = wanted.ends_at_outage(std::mem::take(&mut is_first));
-            match outcome.reading.as_ref().filter(|it| wanted.accepts(it)) {
+            let reading = outcome.reading.clone().map(|mut reading| {
+                reading.leader =
+                    (reading.leader).filter(|it| candidate.may_lead(it.node, Some(it.term)));
+                reading
+            });
+            match reading.filter(|it| wanted.accepts(it)) {
                 Some(reading) if outcome.error.is_none_or(Error::is_transient) => {
                     let view = view.take()?;
                     let value = callbacks.run_closure(ErrorKind::Host, || view(reading.value));
@@ -129,6 +135,11 @@ impl<S: State + 'static> Follower<S> {
                 .cloned()
                 .map(Err)
         })
+    }
+
+    /// Wakes the readers that wait for another leader, which a disk that hangs would not do.
+    pub(super) fn notify_own_lead(&self) {
+        let _thread_has_exited = self.requests.send(Message::OwnLeadChanged);
     }
 
     fn update(&self) -> Pending<Result<(), Error>> {

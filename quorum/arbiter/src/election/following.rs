@@ -50,6 +50,8 @@ pub(super) struct Request<S> {
 pub(super) enum Message<S> {
     Request(Request<S>),
     Fetched(Fetched),
+    /// This node has begun or ceased to lead.
+    OwnLeadChanged,
     /// No further request will come. The thread exits when no caller waits.
     Closed,
 }
@@ -112,6 +114,7 @@ impl<S: State> Following<S> {
             match next.or_else(|| self.inbox.recv_timeout(pause).ok()) {
                 Some(Message::Request(request)) => self.on_request(request),
                 Some(Message::Fetched(fetched)) => self.on_fetched(fetched),
+                Some(Message::OwnLeadChanged) => self.notify_waiting(),
                 Some(Message::Closed) => self.is_closed = true,
                 None => {}
             }
@@ -174,21 +177,25 @@ impl<S: State> Following<S> {
         let (candidate, replica) = (&self.candidate, &mut self.replica);
         let update = |()| replica.update(candidate, &mut log, began, &mut reply_to_readers);
         self.error = result.and_then(update).err();
-        let outcome = Outcome {
-            reading: self.replica.reading(),
-            error: self.error.as_ref(),
-        };
-        let next = outcome.reading.as_ref().map(|it| it.position + 1);
+        let next = self.replica.reading().map(|it| it.position + 1);
         self.replayed.store(next.unwrap_or(0), Ordering::Relaxed);
         // Without a state, the next read begins again.
         self.log = Some(if next.is_some() { log } else { Box::default() });
         self.attempted_at = began;
         self.due = now() + INTERVAL_MAX.min(self.candidate.times().defend_interval);
-        self.waiting
-            .retain_mut(|it| it.since > began || (it.listener)(&outcome));
+        self.notify_waiting();
         if self.waiting.iter().any(|it| it.since > began) {
             self.due = Instant::ZERO;
         }
+    }
+
+    fn notify_waiting(&mut self) {
+        let outcome = Outcome {
+            reading: self.replica.reading(),
+            error: self.error.as_ref(),
+        };
+        self.waiting
+            .retain_mut(|it| it.since > self.attempted_at || (it.listener)(&outcome));
     }
 
     fn has_lasting_error(&self) -> bool {

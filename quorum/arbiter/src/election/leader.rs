@@ -7,6 +7,7 @@ use super::stopwatch::{Call, time};
 use super::term::Message;
 use super::{Committed, Error, ErrorKind, InDoubt, State, Usage, lock};
 use crate::arbiter::{Ownership, now};
+use crate::host::presence::Presence;
 use qlog::Layout;
 use qlog::maintenance::usage_of;
 use quorum_protocol::Instant;
@@ -43,6 +44,7 @@ pub struct Leader<S> {
     pub(super) layout: Layout,
     pub(super) callbacks: Callbacks,
     pub(super) fed_at: Arc<Mutex<Instant>>,
+    pub(super) presence: Arc<Mutex<Presence>>,
 }
 
 impl<S: State + 'static> Leader<S> {
@@ -137,6 +139,23 @@ impl<S: State + 'static> Leader<S> {
             Some(why) => Err(Error::not_leader_since(&why)),
             None => self.ownership.check().map_err(Error::not_leader),
         }
+    }
+
+    /// Returns when the term ends unless the disk confirms it again. Up to then and for the stop
+    /// time after it, only a resignation lets another node lead.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn proved_until(&self) -> Instant {
+        self.ownership.proved_until()
+    }
+
+    /// Returns the numbers of the other nodes that campaign, in ascending order. Never blocks.
+    ///
+    /// A node appears once it has challenged this leader. It disappears when it withdraws, or a
+    /// minute after it has died.
+    #[must_use]
+    pub fn candidates(&self) -> Vec<u8> {
+        lock(&self.presence).waiting.clone()
     }
 
     /// Waits for the end of the term, and returns the reason. Work that the disk cannot fence must

@@ -27,10 +27,12 @@ mod fetcher;
 mod follower;
 mod following;
 mod hand_over;
+mod key_values;
 mod leader;
 mod log_format;
 mod observer;
 mod outcome;
+mod own_term;
 mod pending;
 mod presence;
 mod queue;
@@ -45,6 +47,7 @@ pub use crate::rehearsal::Takeover;
 pub use builder::Builder;
 pub use error::{Error, ErrorKind, Rejection};
 pub use events::Event;
+pub use key_values::{Change, Conflict, Entry, KeyValues};
 pub use leader::Leader;
 pub use outcome::{Committed, InDoubt};
 pub use pending::Pending;
@@ -108,10 +111,34 @@ impl<S: State + 'static> Election<S> {
     /// early, and without taking the disk.
     pub fn campaign(&self) -> Pending<Result<Leader<S>, Error>> {
         let (promise, pending) = pending::pair(Err(Error::thread_failed()));
+        self.candidate.own_term.record_campaign();
         let _dropping_reports_it = self.campaigns.send(promise);
         pending.outside_of(self.candidate.callbacks, || {
             Err(Error::nested_wait(ErrorKind::InvalidInput))
         })
+    }
+
+    /// Replaces the value of [`Builder::advertise`]. Call it before a campaign, because a leader
+    /// writes the value only when it claims the log.
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidInput`] if the value is too long.
+    pub fn advertise(&self, value: impl Into<Vec<u8>>) -> Result<(), Error> {
+        let value = value.into();
+        builder::check_advertised(&value)
+            .map_err(|why| Error::new(ErrorKind::InvalidInput, why))?;
+        *lock(&self.candidate.advertised) = value;
+        Ok(())
+    }
+
+    /// Waits until this node's present attempt to lead has left the disk. Dropping a campaign or a
+    /// leader only begins that, so call this before the program exits.
+    pub fn withdrawn(&self) -> Pending<()> {
+        let (promise, pending) = pending::pair(());
+        if let Some(term) = &*lock(&self.candidate.latest_term) {
+            let _term_is_over = term.send(term::Message::WatchEnd(promise));
+        }
+        pending
     }
 
     /// Returns what `view` makes of this node's copy of the state, whether or not it leads. `view`
@@ -214,7 +241,8 @@ impl<S: State + 'static> Election<S> {
     }
 
     /// Reads from the disk which node leads. A leader that has died is reported until another node
-    /// takes over, so use this to find the leader, and never as a permission.
+    /// takes over, so use this to find the leader, and never as a permission. A node that has
+    /// campaigned reports itself only while it leads.
     ///
     /// # Errors
     /// The disk or its log cannot be read.

@@ -13,7 +13,7 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};
 
 pub(super) struct Listing {
-    presence: Arc<Mutex<Presence>>,
+    pub(super) presence: Arc<Mutex<Presence>>,
     file: Option<PresenceFile>,
     /// When each other node last challenged.
     challengers: BTreeMap<u8, Instant>,

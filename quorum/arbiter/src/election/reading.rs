@@ -14,7 +14,8 @@ pub struct Reading<T> {
     /// How long ago this node last read the log to its end, and applied it. It grows while the disk
     /// is unreachable, and while the node is slower than the leader.
     pub age: Duration,
-    /// The last leader, unless it has resigned. It may have died, or been dropped.
+    /// The last leader, unless it has resigned. Another node may have died, or dropped its leader.
+    /// A node that has campaigned names itself only while it leads.
     pub leader: Option<LeaderInfo>,
     /// How often the state was restored, which can change it without a record.
     pub(super) restores: u64,

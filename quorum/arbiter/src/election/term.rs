@@ -46,6 +46,8 @@ pub(super) enum Message {
     /// All requests before the resignation are complete.
     Drained,
     LeaderDropped,
+    /// A caller waits for the end of this attempt.
+    WatchEnd(Promise<()>),
     HandOverReported,
     Takeover(Takeover),
     /// An operator wants another node to lead.
@@ -69,6 +71,7 @@ struct Resignation {
 
 struct Term<'a, S> {
     candidate: &'a Candidate,
+    follower: &'a Follower<S>,
     /// The caller that waits to lead. Taken when it gets its [`Leader`].
     campaign: &'a mut Option<Campaign<S>>,
     arbiter: Arbiter,
@@ -85,6 +88,8 @@ struct Term<'a, S> {
     requested: Option<RequestedHandOver>,
     /// When the leader last reported that it is healthy.
     fed_at: Arc<Mutex<Instant>>,
+    /// Dropped last, which completes them.
+    end_watchers: Vec<Promise<()>>,
 }
 
 /// Contends once, and if that succeeds, fulfils `campaign` and runs the term to its end.
@@ -110,6 +115,7 @@ pub(super) fn run<S: State + 'static>(
     };
     let mut term = Term {
         candidate,
+        follower,
         campaign,
         arbiter,
         tenancy: setup.build(),
@@ -123,6 +129,7 @@ pub(super) fn run<S: State + 'static>(
         resignation: None,
         requested: None,
         fed_at: Arc::new(Mutex::new(now())),
+        end_watchers: Vec::new(),
     };
     let (shared, queue) = (Arc::clone(candidate), Arc::clone(&term.queue));
     let (of_writer, stopwatch) = (lun.clone(), Arc::clone(&queue.stopwatch));
@@ -165,7 +172,7 @@ fn rehearse(
         .map_err(|_| Error::thread_failed())
 }
 
-impl<S> Term<'_, S> {
+impl<S: State + 'static> Term<'_, S> {
     fn forward_notices(&self) -> Result<(), Error> {
         let (notices, inbox) = (self.arbiter.notices(), self.inbox.clone());
         let forward = move || {
@@ -284,6 +291,7 @@ impl<S> Term<'_, S> {
                 None => self.stop(),
             },
             Message::HandOverRequested(successor) => self.begin_hand_over(successor),
+            Message::WatchEnd(promise) => self.end_watchers.push(promise),
             Message::HandOverReported => self.arbiter.notify_handover(),
         }
     }
@@ -335,6 +343,7 @@ impl<S> Term<'_, S> {
         let why = RequestedHandOver::reason(successor);
         self.candidate.events.emit(Level::Info, &why);
         self.queue.end(why);
+        self.follower.notify_own_lead();
         self.listing.end_term();
         let times = self.candidate.times();
         self.requested = Some(RequestedHandOver::new(successor, now(), times));
@@ -446,6 +455,13 @@ impl<S> Term<'_, S> {
             let text = format!("leading, with the fencing number {fencing_number}");
             self.candidate.events.emit(Level::Info, text);
             *lock(&self.fed_at) = now();
+            let (queue, proof) = (Arc::downgrade(&self.queue), ownership.clone());
+            self.candidate
+                .own_term
+                .record_lead(fencing_number, move || {
+                    queue.upgrade().is_some_and(|it| it.ended().is_none()) && proof.check().is_ok()
+                });
+            self.follower.notify_own_lead();
             campaign.fulfil(Ok(Leader {
                 queue: Arc::clone(&self.queue),
                 term: self.inbox.clone(),
@@ -454,6 +470,7 @@ impl<S> Term<'_, S> {
                 layout: claim.layout,
                 callbacks: self.candidate.callbacks,
                 fed_at: Arc::clone(&self.fed_at),
+                presence: Arc::clone(&self.listing.presence),
             }));
         }
     }
@@ -465,6 +482,7 @@ impl<S> Term<'_, S> {
         let why = self.failure.clone();
         self.queue
             .end(why.unwrap_or_else(|| Error::not_leader("it has resigned")));
+        self.follower.notify_own_lead();
     }
 
     fn finish(mut self) -> End {

@@ -16,7 +16,7 @@ use super::log_format::{self, Contents};
 use super::queue::{Queue, Reply, Task};
 use super::stopwatch::{Call, Timed};
 use super::term::Message;
-use super::{Error, ErrorKind, State};
+use super::{Error, ErrorKind, State, lock};
 use crate::arbiter::Ownership;
 use crate::hand_over::Successor;
 use crate::host::wall_clock::wall_ms_at;
@@ -136,13 +136,14 @@ impl<S: State> Writer<S> {
         self.create_log_if_blank(&ownership)?;
         let storage = || Ok(self.lun.owned_by(ownership.clone()));
         let (expected, node) = (self.candidate.expected_log(), self.candidate.options.node);
+        let advertised = lock(&self.candidate.advertised).clone();
         self.queue.stopwatch.count_apply_as(Call::Replay);
         let claimed = log::claim_on_host(
             storage,
             &ownership,
             expected,
             node.into(),
-            &self.candidate.options.advertised,
+            &advertised,
             &self.candidate.epochs,
             StateReplay::<Timed<S>>::default,
         );

@@ -481,6 +481,10 @@ impl Keeper {
     fn handle_order(&mut self, order: KeeperOrder) {
         match order {
             KeeperOrder::Until(at) => self.until = self.until.max(at),
+            KeeperOrder::Arm(until) => {
+                self.until = until;
+                self.send_report(Report::Armed { until });
+            }
             KeeperOrder::Fence => self.fence(false),
             KeeperOrder::Thaw(until) => self.thaw(until),
             KeeperOrder::Stop(_) if !matches!(self.freeze_state, FreezeState::Thawed) => {

@@ -34,6 +34,10 @@ const KILL_INTERVAL: Duration = Duration::from_millis(10);
 /// Size of the buffer for a keeper's reports. A monitor locks one for each resource.
 const REPORT_BUFFER_BYTES: usize = 128;
 
+/// A deadline that never expires. It is the latest one that a kernel timer can represent.
+pub const NO_DEADLINE: Instant =
+    Instant::since_zero(Duration::from_nanos(i64::MAX.cast_unsigned()));
+
 /// What to run, and for how long.
 #[derive(Debug)]
 pub struct Job {
@@ -176,6 +180,12 @@ impl SupervisedCommand {
     /// Extends the deadline to `until`. A frozen command stays frozen.
     pub fn prolong(&self, until: Instant) {
         self.send(KeeperOrder::Until(until.elapsed_since_zero()));
+    }
+
+    /// Replaces the deadline, even with an earlier one. An order can get lost, so rely on it only
+    /// after [`Report::Armed`]. The job must have no shared deadline.
+    pub fn arm(&self, until: Instant) {
+        self.send(KeeperOrder::Arm(until.elapsed_since_zero()));
     }
 
     /// Lets the command run while `ownership` is proved, and fences it when ownership is lost.

@@ -11,6 +11,8 @@ pub const DEADLINE_EXPIRED_ERRNO: i32 = libc::ECANCELED;
 pub(super) enum KeeperOrder {
     /// The command may run until this point on CLOCK_BOOTTIME.
     Until(Duration),
+    /// Replace the deadline, even with an earlier one, and confirm that.
+    Arm(Duration),
     /// Act now as if the deadline had expired.
     Fence,
     /// Resume a frozen command, with this deadline.
@@ -37,6 +39,11 @@ pub enum Report {
         /// The system's error number.
         errno: i32,
     },
+    /// The keeper enforces the deadline that it was [armed](super::SupervisedCommand::arm) with.
+    Armed {
+        /// That deadline, on CLOCK_BOOTTIME.
+        until: Duration,
+    },
     /// TERM was sent.
     Terminating {
         /// Whether the deadline expired. If `false`, the parent requested the stop.
@@ -62,6 +69,7 @@ impl KeeperOrder {
     pub(super) fn line(self) -> String {
         match self {
             Self::Until(at) => format!("until {}\n", nanoseconds(at)),
+            Self::Arm(at) => format!("arm {}\n", nanoseconds(at)),
             Self::Fence => String::from("fence\n"),
             Self::Thaw(until) => format!("thaw {}\n", nanoseconds(until)),
             Self::Stop(grace) => format!("stop {}\n", nanoseconds(grace)),
@@ -73,6 +81,7 @@ impl KeeperOrder {
     pub(super) fn parse(line: &str) -> Option<Self> {
         match line.trim_end().split_once(' ') {
             Some(("until", at)) => Some(Self::Until(Duration::from_nanos(at.parse().ok()?))),
+            Some(("arm", at)) => Some(Self::Arm(Duration::from_nanos(at.parse().ok()?))),
             Some(("thaw", until)) => Some(Self::Thaw(Duration::from_nanos(until.parse().ok()?))),
             Some(("stop", grace)) => Some(Self::Stop(Duration::from_nanos(grace.parse().ok()?))),
             Some(("mount", key)) => MountKey::parse(key).map(Self::Mount),
@@ -91,6 +100,7 @@ impl Report {
         match self {
             Self::Started { pid } => format!("started {pid}\n"),
             Self::NotStarted { errno } => format!("not-started {errno}\n"),
+            Self::Armed { until } => format!("armed {}\n", nanoseconds(until)),
             Self::Terminating { unproved } => format!("terminating {unproved}\n"),
             Self::Frozen => String::from("frozen\n"),
             Self::Thawed => String::from("thawed\n"),
@@ -108,6 +118,9 @@ impl Report {
             },
             "not-started" => Self::NotStarted {
                 errno: value.parse().ok()?,
+            },
+            "armed" => Self::Armed {
+                until: Duration::from_nanos(value.parse().ok()?),
             },
             "terminating" => Self::Terminating {
                 unproved: value.parse().ok()?,
@@ -141,6 +154,7 @@ mod tests {
         let span = Duration::from_nanos(1_234_567_890);
         for order in [
             KeeperOrder::Until(span),
+            KeeperOrder::Arm(span),
             KeeperOrder::Fence,
             KeeperOrder::Thaw(span),
             KeeperOrder::Stop(span),
@@ -152,6 +166,7 @@ mod tests {
             Report::Started { pid: 7 },
             Report::NotStarted { errno: 2 },
             Report::Terminating { unproved: true },
+            Report::Armed { until: span },
             Report::Frozen,
             Report::Thawed,
             Report::Killing { processes: 3 },

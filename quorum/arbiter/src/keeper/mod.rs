@@ -44,7 +44,7 @@ mod terminal;
 pub use cgroup::Cgroup;
 pub use family::{Family, Freezing};
 pub use keep::{DeadlineAction, KeeperArgs, keep};
-pub use kept::{CommandUpdate, Job, SupervisedCommand};
+pub use kept::{CommandUpdate, Job, NO_DEADLINE, SupervisedCommand};
 pub use message::{DEADLINE_EXPIRED_ERRNO, Report};
 pub use pre_exec::{
     begin_session, catch_sigterm, default_sigchld, die_with_parent, unblock_signals,

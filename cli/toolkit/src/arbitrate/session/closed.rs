@@ -11,7 +11,7 @@ pub(super) fn warning_for_mount(args: &Args, mode: Mode) -> Option<String> {
     args.mount.as_ref()?;
     let when = if mode == Mode::Spc2 {
         "a SCSI-2 reservation ends with every reset, and when its owner stops"
-    } else if args.accept_no_aptpl {
+    } else if args.consents.accept_no_aptpl {
         "a disk without APTPL forgets its reservation when it loses power"
     } else {
         return None;

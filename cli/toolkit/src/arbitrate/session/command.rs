@@ -2,23 +2,14 @@
 
 use super::service::NotTaken;
 use super::{Message, Session};
-use crate::arbitrate::command_record::CommandRecordFile;
+use crate::arbitrate::command_cgroup::CommandCgroup;
 use crate::arbitrate::mount::Mount;
 use crate::arbitrate::record::What;
-use crate::common::clock::since_boot;
-use nix::unistd::Pid;
 use quorum_arbiter::keeper::guard::Guard;
 use quorum_arbiter::keeper::{
     Cgroup, CommandUpdate, DEADLINE_EXPIRED_ERRNO, DeadlineAction, Job, Report, SupervisedCommand,
 };
 use quorum_protocol::tenancy::{FreezeInput, Input, Phase};
-use std::fs::{File, read_to_string};
-use std::sync::LazyLock;
-
-/// The name of the command's cgroup. It includes a time, because a cgroup can outlive its process,
-/// and a later process with the same ID must not share what the old record names.
-static CGROUP_NAME: LazyLock<String> =
-    LazyLock::new(|| format!("qctl-command-{}-{}", Pid::this(), since_boot().as_nanos()));
 
 impl Session<'_> {
     /// Starts the guard process if there is a command, so that it is ready before the takeover.
@@ -84,31 +75,20 @@ impl Session<'_> {
     /// Returns a cgroup for the command, if this host allows one. It serves to freeze the command,
     /// and lets the next start end what is left of it.
     fn command_cgroup(&mut self) -> Option<Cgroup> {
-        let root = Cgroup::root().unwrap_or_else(|why| {
-            self.print_remark(&format!("the command gets no cgroup: cannot read {why}"));
-            None
-        });
-        let own = root.as_ref().and_then(own_cgroup);
-        let cgroup = own.and_then(|own| enterable_child(&own, &CGROUP_NAME));
-        if cgroup.is_none() && self.args.freeze_for.is_some() {
+        // An earlier record of this process has the same lock.
+        self.command_record = None;
+        let prepared = CommandCgroup::prepare(&self.site);
+        for remark in &prepared.remarks {
+            self.print_remark(remark);
+        }
+        if prepared.cgroup.is_none() && self.args.freeze_for.is_some() {
             self.print_remark(
                 "cannot create a cgroup, so the command will be frozen with SIGSTOP, which any \
                  SIGCONT undoes; run as root, or in a unit with Delegate=yes",
             );
         }
-        // An earlier record of this process has the same lock.
-        self.command_record = None;
-        match cgroup
-            .as_ref()
-            .map(|it| CommandRecordFile::create(&self.site, it))
-            .transpose()
-        {
-            Ok(record) => self.command_record = record,
-            Err(error) => self.print_remark(&format!(
-                "cannot record the command's cgroup, so the next start cannot end it: {error}"
-            )),
-        }
-        cgroup
+        self.command_record = prepared.record;
+        prepared.cgroup
     }
 
     fn environment(&self) -> Vec<(&'static str, String)> {
@@ -194,55 +174,5 @@ impl Session<'_> {
         self.withdraw_service();
         self.command = None;
         self.step(Input::Ended { status });
-    }
-}
-
-/// Returns this process's cgroup. Below it, the command stays within its unit's limits.
-fn own_cgroup(root: &Cgroup) -> Option<Cgroup> {
-    let listed = read_to_string("/proc/self/cgroup").ok()?;
-    let path = listed.lines().find_map(|line| line.strip_prefix("0::/"))?;
-    let own = Cgroup::at(root.directory().join(path));
-    // In a container, the mount may show another part of the hierarchy.
-    own.own_processes().contains(&Pid::this()).then_some(own)
-}
-
-/// Creates the child `name` of `own`, unless a process of `own` could not move there.
-fn enterable_child(own: &Cgroup, name: &str) -> Option<Cgroup> {
-    let child = own.child(name).ok()?;
-    if can_move(own, &child) {
-        return Some(child);
-    }
-    let _best_effort = child.remove();
-    None
-}
-
-/// A child of a threaded cgroup is `domain invalid`, and accepts no process. A move also needs
-/// write access to `cgroup.procs` of the common ancestor, which is the parent.
-fn can_move(parent: &Cgroup, child: &Cgroup) -> bool {
-    let kind = read_to_string(child.directory().join("cgroup.type"));
-    let procs = parent.directory().join("cgroup.procs");
-    kind.is_ok_and(|kind| kind.trim() == "domain")
-        && File::options().write(true).open(procs).is_ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Cgroup, can_move};
-    use std::fs::{create_dir_all, remove_dir_all, remove_file, write};
-
-    #[test]
-    fn command_moves_only_to_a_domain_below_a_writable_parent() {
-        let top = std::env::temp_dir().join(format!("qctl-can-move-{}", std::process::id()));
-        let (parent, child) = (Cgroup::at(top.clone()), Cgroup::at(top.join("child")));
-        let (procs, kind) = (top.join("cgroup.procs"), top.join("child/cgroup.type"));
-        create_dir_all(child.directory()).unwrap();
-        write(&procs, "").unwrap();
-        write(&kind, "domain invalid\n").unwrap();
-        assert!(!can_move(&parent, &child));
-        write(&kind, "domain\n").unwrap();
-        assert!(can_move(&parent, &child));
-        remove_file(&procs).unwrap();
-        assert!(!can_move(&parent, &child));
-        remove_dir_all(&top).unwrap();
     }
 }

@@ -35,7 +35,7 @@ mod service;
 mod start;
 mod term_end;
 
-pub(super) use start::{block_signals, failure_from_start_error};
+pub(super) use start::{block_signals, cannot_start_error, failure_from_start_error};
 
 use super::address::Address;
 use super::again::{self, Attempt};
@@ -271,7 +271,7 @@ pub(super) fn run(
     let mut session = Session {
         args,
         tenancy,
-        printer: Printer::start(output, args.time_column(began.monotonic_ns)),
+        printer: Printer::start(output, args.events.time_column(began.monotonic_ns)),
         presence_file: PresenceFile::create(&runtime_dir, Program::Arbitrate, presence, hand_over),
         status,
         manager: ServiceManager::from_env(),

@@ -53,7 +53,7 @@ fn is_process_gone(pid: u32) -> bool {
     kill(pid, None) == Err(Errno::ESRCH)
 }
 
-fn cannot_start_error(why: &str) -> Failure {
+pub(in crate::arbitrate) fn cannot_start_error(why: &str) -> Failure {
     Failure::new(
         Exit::CannotOpen,
         format!("cannot start: {why}"),

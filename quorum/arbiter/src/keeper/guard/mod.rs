@@ -277,6 +277,11 @@ impl Ward {
             KeeperOrder::Until(at) => {
                 self.change(|row| row.record.until = row.record.until.max(at));
             }
+            KeeperOrder::Arm(at) => {
+                self.change(|row| row.record.until = at);
+                // The guard may sleep until a later deadline.
+                self.shared.lock().wake_guard();
+            }
             KeeperOrder::Thaw(at) => {
                 self.change(|row| {
                     row.record.until = row.record.until.max(at);
