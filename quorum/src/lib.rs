@@ -56,7 +56,9 @@ pub mod service {
 
     /// The client of a node's administration interface, which is HTTP and JSON on a Unix socket.
     pub mod admin {
-        pub use quorum_api::admin::{AdminClient, AdminError, Lines, Outcome, Problem, Reading};
+        pub use quorum_api::admin::{
+            AdminClient, AdminError, Consent, Lines, Outcome, Premise, Problem, Reading,
+        };
     }
 
     /// How a machine becomes a node: it founds a cluster, joins one, or recovers its own cluster

@@ -1,6 +1,7 @@
 //! `--dry-run`, and the plan output that `qctl config apply` also uses.
 
 use super::change::Change;
+use super::host::describe_premise;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::{
@@ -40,6 +41,12 @@ pub(crate) fn request_plan<R: Request<Answer = Changed>>(
         state: PlanState::DryRun,
         file_details: None,
     })
+}
+
+/// Returns the plan's remarks, followed by its premise.
+pub(crate) fn notes(plan: &ChangePlan) -> Vec<String> {
+    let premise = plan.premise.as_ref().map(describe_premise);
+    plan.remarks.iter().cloned().chain(premise).collect()
 }
 
 /// A plan and its state.
@@ -114,7 +121,7 @@ impl Report for PlanReport {
         if plan.changed && plan.actions.is_empty() {
             writeln!(page, "nothing stops or starts")?;
         }
-        for remark in &plan.remarks {
+        for remark in &notes(plan) {
             let warning = remark.strip_prefix("warning: ");
             let (label, remark) =
                 warning.map_or(("note", remark.as_str()), |text| ("warning", text));

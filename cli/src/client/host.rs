@@ -8,7 +8,7 @@
 use super::remote;
 use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
 use quorum_api::admin;
-use quorum_api::admin::{AdminClient, AdminError};
+use quorum_api::admin::{AdminClient, AdminError, Premise};
 use quorum_api::documents::{Changed, Status};
 use quorum_api::requests::{GetConfig, GetStatus, Method, Request, Terms, is_read};
 use quorum_arbiter::host::node_files::Places;
@@ -147,6 +147,11 @@ pub(crate) const NO_CLUSTER_ADVICE: &str = "\
 to create one: qctl cluster create NAME --disk DISK
 to join one: run qctl cluster invite on one of its nodes, and qctl cluster join here";
 
+/// Returns the line that offers to bind a confirmation to this state.
+pub(crate) fn describe_premise(Premise { state, token }: &Premise) -> String {
+    format!("{state}. To act only in this state, add --if {token}")
+}
+
 /// Maps a request error to an exit code, a message and a next step.
 pub(super) fn failure(error: AdminError) -> Failure {
     match error {
@@ -159,8 +164,12 @@ pub(super) fn failure(error: AdminError) -> Failure {
             let exit = Exit::ALL
                 .into_iter()
                 .find(|exit| exit.code() == problem.code);
-            Failure::new(exit.unwrap_or(Exit::Unsafe), problem.message, problem.next)
-                .outcome(outcome)
+            let premise = problem.consent.and_then(|consent| consent.premise);
+            let lines = [problem.next]
+                .into_iter()
+                .chain(premise.as_ref().map(describe_premise));
+            let next = Vec::from_iter(lines.filter(|line| !line.is_empty())).join("\n");
+            Failure::new(exit.unwrap_or(Exit::Unsafe), problem.message, next).outcome(outcome)
         }
         error @ AdminError::NotRunning(_) => {
             Failure::new(Exit::NotReady, error.to_string(), "qctl cluster start")

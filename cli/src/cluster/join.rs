@@ -2,8 +2,9 @@
 
 use super::create::local_node;
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::node::admission::{KeyChange, admission_notice, founding_failure, read_token};
-use crate::node::join_refusal::JoinRefusal;
+use crate::node::admission::{
+    KeyChange, admission_notice, founding_failure, is_refused_as, read_token,
+};
 use crate::node::listen::{ListenArgs, require_own_address};
 use crate::node::local_seat::{self, LEAVE_HINT, MembershipState, already_member_error};
 use crate::node::service;
@@ -17,6 +18,7 @@ use quorum_api::documents::Status;
 use quorum_api::requests::{Invitation, Invite, InviteWitness, Reseat, SetConfig, Terms};
 use quorum_core::arbitration::Mode;
 use quorum_core::conditions::Kind;
+use quorum_core::database::RefusalKind;
 use quorum_net::hosted::DiskName;
 use quorum_net::invite::Token;
 use quorum_net::seat::Seat;
@@ -285,12 +287,10 @@ impl Join {
             let refused = founding_failure(&why);
             match apart {
                 // The machine must first leave its old cluster, so explain how to leave.
-                Some(apart) if JoinRefusal::of(&refused.message) == JoinRefusal::OtherCluster => {
-                    Failure {
-                        next: apart.next,
-                        ..refused
-                    }
-                }
+                Some(apart) if is_refused_as(&why, RefusalKind::OtherCluster) => Failure {
+                    next: apart.next,
+                    ..refused
+                },
                 Some(_) | None => refused,
             }
         })?;

@@ -2,10 +2,10 @@
 
 use super::listen::format_addresses;
 use super::local_seat::LEAVE_HINT;
-use crate::node::join_refusal::JoinRefusal;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure, Outcome};
 use qctl_toolkit::common::output::SlowNotice;
+use quorum_core::database::RefusalKind;
 use quorum_net::comms::JoinError;
 use quorum_net::invite::Token;
 use quorum_service::membership::founding::{FoundingError, present_key};
@@ -89,19 +89,21 @@ fn admission_failure(why: &JoinError) -> Failure {
             Failure::new(Exit::Unknown, message, "try again").outcome(Outcome::Unknown)
         }
         JoinError::Crowded => Failure::new(Exit::NotReady, message, "try again"),
-        JoinError::Refused(text) => {
-            let next = match JoinRefusal::of(text) {
-                JoinRefusal::LeaseNotExpired => {
+        JoinError::Refused(refusal) => {
+            let next = match refusal.kind() {
+                RefusalKind::LeaseNotExpired => {
                     "repeat this command with the same token once the old node's lease has expired"
                 }
-                JoinRefusal::ProfileChanging => {
+                RefusalKind::ProfileChanging => {
                     "wait for the end of the change, which qctl status on a node shows; then join again"
                 }
-                JoinRefusal::DatabaseFull => "do that on a node of the cluster, then join again",
-                JoinRefusal::OtherWitness => {
+                RefusalKind::DatabaseFull => "do that on a node of the cluster, then join again",
+                RefusalKind::OtherWitness => {
                     "if that cluster no longer needs this witness: qctl witness leave --yes; then join again"
                 }
-                JoinRefusal::OtherCluster | JoinRefusal::Other => start_over,
+                RefusalKind::OtherCluster | RefusalKind::NeedsConsent | RefusalKind::Other => {
+                    start_over
+                }
             };
             Failure::new(Exit::Unsafe, message, next)
         }
@@ -111,9 +113,9 @@ fn admission_failure(why: &JoinError) -> Failure {
     }
 }
 
-/// Returns whether a cluster has refused this machine because it is a witness of another.
-pub(crate) fn is_witness_elsewhere(why: &FoundingError) -> bool {
-    matches!(why, FoundingError::NotAdmitted(JoinError::Refused(text)) if JoinRefusal::of(text) == JoinRefusal::OtherWitness)
+/// Returns whether a cluster has refused this machine for this reason.
+pub(crate) fn is_refused_as(why: &FoundingError, kind: RefusalKind) -> bool {
+    matches!(why, FoundingError::NotAdmitted(JoinError::Refused(refusal)) if refusal.kind() == kind)
 }
 
 /// Returns the exit code and the suggested next step for an error in creating, joining or
@@ -158,9 +160,8 @@ mod tests {
 
     #[test]
     fn a_join_during_a_change_of_the_profile_is_advised_to_wait() {
-        let text =
-            "the cluster's timing profile is changing; join when qctl status no longer shows that";
-        let next = admission_failure(&JoinError::Refused(text.into())).next;
+        let refusal = quorum_core::database::Refusal::of_kind(RefusalKind::ProfileChanging, "");
+        let next = admission_failure(&JoinError::Refused(refusal)).next;
         assert!(next.starts_with("wait for the end of the change"), "{next}");
     }
 }

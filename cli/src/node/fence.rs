@@ -2,7 +2,7 @@
 
 use super::power::{method_text, power_of};
 use crate::client::change::{Change, Outcome};
-use crate::client::dry_run::request_plan;
+use crate::client::dry_run::{notes, request_plan};
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::Report;
@@ -166,7 +166,7 @@ impl Fence {
             steps.extend(drain.actions.into_iter().map(|action| action.text));
             steps.extend(drain.remarks);
         } else {
-            steps.extend(request_plan(&self.change, &self.request())?.plan.remarks);
+            steps.extend(notes(&request_plan(&self.change, &self.request())?.plan));
         }
         if self.confirm {
             steps.push(format!("{node} counts as off, and no device is asked; if it still runs, it can corrupt its groups' data"));

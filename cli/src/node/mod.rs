@@ -2,7 +2,6 @@
 
 pub(crate) mod admission;
 pub(crate) mod fence;
-pub(crate) mod join_refusal;
 pub(crate) mod labels;
 pub(crate) mod listen;
 pub(crate) mod local_seat;

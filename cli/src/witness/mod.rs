@@ -5,7 +5,7 @@ pub(crate) mod leave;
 use crate::client::change::Change;
 use crate::client::host::{Host, QUERY_TIMEOUT};
 use crate::node::admission::{
-    KeyChange, admission_notice, founding_failure, is_witness_elsewhere, read_token,
+    KeyChange, admission_notice, founding_failure, is_refused_as, read_token,
 };
 use crate::node::listen::{ListenArgs, format_addresses};
 use crate::status::quorum_disks::{INVITE_COMMAND, write_warning};
@@ -18,6 +18,7 @@ use qctl_toolkit::disk::plan::Consent;
 use quorum_api::requests::{DeleteConfig, GetHostedDisks, HostedDisks};
 use quorum_arbiter::process::memory;
 use quorum_arbiter::process::process_name::own_program;
+use quorum_core::database::RefusalKind;
 use quorum_net::listen::is_missing;
 use quorum_service::base::ServeError;
 use quorum_service::membership::founding::{
@@ -302,7 +303,10 @@ fn join(context: &mut Context, listen: &ListenArgs, host: &Host) -> Result<Exit,
     context.output.progress("");
     let seat = joined.map_err(|why| {
         let mut failure = founding_failure(&why);
-        if let Some(seat) = former.as_ref().filter(|_| is_witness_elsewhere(&why)) {
+        if let Some(seat) = former
+            .as_ref()
+            .filter(|_| is_refused_as(&why, RefusalKind::OtherWitness))
+        {
             failure.message = format!(
                 "this machine is still a witness of another cluster, named {}",
                 seat.cluster

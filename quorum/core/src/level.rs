@@ -80,14 +80,14 @@ impl Cluster {
         if self.has_level(level) {
             return Ok(());
         }
-        Err(Refusal {
-            code: code::REFUSED,
-            text: format!(
+        Err(Refusal::new(
+            code::REFUSED,
+            format!(
                 "{feature} needs protocol level {level}, but the cluster is at level {}. \
                  Install this version on every machine, then run: qctl cluster upgrade",
                 Level::new(self.level)
             ),
-        })
+        ))
     }
 }
 

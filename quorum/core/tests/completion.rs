@@ -73,10 +73,7 @@ fn parse_answer(word: &str) -> Outcome<Answer> {
             changed: word == "changed",
         },
         "refused" => Answer::Refused {
-            refusal: Refusal {
-                code: 1,
-                text: String::new(),
-            },
+            refusal: Refusal::new(1, String::new()),
         },
         "too-old" => Answer::TooOld,
         "unknown" => Answer::Unknown { why: String::new() },

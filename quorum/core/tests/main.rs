@@ -13,6 +13,7 @@ mod locations;
 mod membership;
 mod peer_search;
 mod placement;
+mod refusals;
 mod reports;
 mod resource;
 mod roll_runner;

@@ -110,7 +110,7 @@ fn roll_verb(words: &Words) -> Result<Verb, String> {
 /// Formats a refusal.
 #[must_use]
 pub fn format_refusal(refusal: &Refusal) -> String {
-    format!("refused with {}: {}", refusal.code, refusal.text)
+    format!("refused with {}: {refusal}", refusal.code)
 }
 
 /// Formats a planner order as one line.

@@ -24,6 +24,7 @@ pub use client::{AdminClient, AdminError, Lines, Reading};
 pub use typed::{check_name, possible_name};
 
 use quorum_core::coordination::Failure;
+use quorum_core::database::{Refusal, RefusalKind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -54,6 +55,29 @@ pub struct Problem {
     pub message: String,
     /// What to do next.
     pub next: String,
+    /// Present if the request would be carried out with `"yes": true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consent: Option<Box<Consent>>,
+}
+
+/// What an operator has to accept before a request is carried out.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Consent {
+    /// What the request may cost, and what to check first.
+    pub risk: String,
+    /// The state to which the confirmation can be bound.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub premise: Option<Premise>,
+}
+
+/// The state in which a dangerous change was planned or refused.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Premise {
+    /// The state, in words.
+    pub state: String,
+    /// The value for `if` with which the change is applied only in that state.
+    pub token: String,
 }
 
 /// Whether anything was changed.
@@ -77,7 +101,37 @@ impl Problem {
             outcome: Outcome::None,
             message: message.into(),
             next: next.into(),
+            consent: None,
         }
+    }
+
+    /// Sets whether anything was changed.
+    #[must_use]
+    pub fn with_outcome(self, outcome: Outcome) -> Self {
+        Self { outcome, ..self }
+    }
+
+    /// Marks the message as a risk that the operator can accept.
+    #[must_use]
+    pub fn needing_consent(self) -> Self {
+        let consent = Consent {
+            risk: self.message.clone(),
+            premise: None,
+        };
+        let consent = Some(Box::new(consent));
+        Self { consent, ..self }
+    }
+}
+
+#[doc(hidden)]
+impl From<Refusal> for Problem {
+    fn from(refusal: Refusal) -> Self {
+        let (message, kind) = (refusal.to_string(), refusal.kind());
+        let mut problem = Self::new(refusal.code, refusal.text, "");
+        if kind == RefusalKind::NeedsConsent {
+            problem = problem.needing_consent();
+        }
+        Self { message, ..problem }
     }
 }
 

@@ -5,6 +5,7 @@
 //!   POST /dry-run/groups/web/stop ──► ChangePlan
 //! ```
 
+use crate::admin::Premise;
 use crate::constraints::POSITION_PATTERN;
 use crate::extensible::extensible;
 use quorum_core::database::Value;
@@ -157,6 +158,9 @@ extensible!(
         pub actions: Vec<Action>,
         /// What else an operator should know.
         pub remarks: Vec<String>,
+        /// The state to which a change that needs a confirmation can be bound.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub premise: Option<Premise>,
     }
 );
 

@@ -5,7 +5,7 @@ use super::code;
 use super::moves::{group_key, release_to};
 use super::validator::{Validated, Validator, format_name_list, refuse};
 use crate::copies::{Question, parse_marks};
-use crate::database::Effect;
+use crate::database::{Effect, Refusal};
 use crate::kinds::TypeFacts;
 use crate::level::Level;
 use crate::views::{Copies, Edit, Failure, Group, Object, Quorum, Replication, Resource, Views};
@@ -92,7 +92,7 @@ impl Validator<'_> {
                 true => "Copies that may have other writes are kept until you refill them",
                 false => "Every other copy may be overwritten",
             };
-            return refused(format!("{loss} {others}. To confirm, add --yes"));
+            return Err(Refusal::unconfirmed(format!("{loss} {others}")));
         }
         Ok(self.choose_copy(effects, group, node, &["accepted"], at_ms))
     }
@@ -117,12 +117,11 @@ impl Validator<'_> {
         if !yes {
             let nodes = self.views().nodes.keys();
             let others = nodes.filter(|other| *other != node && group.has_copy_on(other));
-            return refused(format!(
+            return Err(Refusal::unconfirmed(format!(
                 "{name} would start from the data that is now on {node}, and the copies on {} would be \
-                 overwritten with it. Any writes missing from this data would be permanently lost. To \
-                 restore, add --yes",
+                 overwritten with it. Any writes missing from this data would be permanently lost",
                 format_name_list(others)
-            ));
+            )));
         }
         Ok(self.choose_copy(effects, group, node, &["accepted", "restored"], at_ms))
     }
@@ -159,11 +158,11 @@ impl Validator<'_> {
         };
         if !yes {
             let left = record.current.iter().filter(|one| *one != node);
-            return refused(format!(
+            return Err(Refusal::unconfirmed(format!(
                 "the copy of {name} on {node} would be discarded and rebuilt from {primary}. Until it has \
-                 caught up, the current copies are on: {}. To confirm, add --yes",
+                 caught up, the current copies are on: {}",
                 format_name_list(left)
-            ));
+            )));
         }
         let earlier = record.refills.iter().find(|one| one.node == node);
         let request = Failure {

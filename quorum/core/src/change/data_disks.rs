@@ -3,7 +3,7 @@
 use super::validator::{Validated, Validator, refuse};
 use super::{Verb, code};
 use crate::data_disks::{Holder, Reach, Update, records_of, sources_of};
-use crate::database::Effect;
+use crate::database::{Effect, Refusal};
 use crate::level::Level;
 use crate::views::{Node, Views, key};
 use crate::wire;
@@ -39,17 +39,20 @@ impl Validator<'_> {
         }
         let holders = if is_known { known } else { evicted };
         let update = Update::Leave(holders.iter().map(|one| one.token).collect());
-        let text = if is_known && self.seen.is_member(node) {
-            format!("{node} is online and is cleaning up after {group}: wait, or reboot {node}")
+        let refusal = if is_known && self.seen.is_member(node) {
+            let text = format!(
+                "{node} is online and is cleaning up after {group}: wait, or reboot {node}"
+            );
+            refuse(code::REFUSED, text)
         } else if yes {
             return Some(self.update_data_disks(&update));
         } else {
-            format!(
+            Refusal::unconfirmed(format!(
                 "if {node} still has writes queued for the disks of {group}, they will overwrite \
-                 newer data. Make sure that {node} is off or has rebooted, then add --yes"
-            )
+                 newer data. Make sure that {node} is off or has rebooted"
+            ))
         };
-        Some(Err(refuse(code::REFUSED, text)))
+        Some(Err(refusal))
     }
 
     /// Removes a lost disk from those that a group needs. Its record stays until it is released.
@@ -74,9 +77,9 @@ impl Validator<'_> {
         if !yes {
             let text = format!(
                 "{name} would start without {wwid}, and lose any data that only this disk has. The \
-                 disk must be wiped before a node sees it again. To confirm, add --yes"
+                 disk must be wiped before a node sees it again"
             );
-            return Err(refuse(code::REFUSED, text));
+            return Err(Refusal::unconfirmed(text));
         }
         let (mut edit, mut record) = (self.edit(), record.clone());
         record.sources.clear();

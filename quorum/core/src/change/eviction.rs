@@ -6,7 +6,7 @@
 use super::moves::group_key;
 use super::validator::{Validated, Validator, format_name_list, refuse};
 use super::{Verb, code};
-use crate::database::{Effect, Key, Value};
+use crate::database::{Effect, Key, Refusal, Value};
 use crate::views::{Edit, FieldWriter, Group, Instances, ReferenceTarget, form_of, key};
 
 /// Returns the group's setting `only`, if an eviction has left it a single node and no operator has
@@ -55,9 +55,9 @@ impl Validator<'_> {
         let power = self.power_off_warning(name);
         let text = format!(
             "{name} would need a new invitation to rejoin. Groups that would start elsewhere: \
-             {assigned}. {settings}{copies}{power}To confirm, add --yes"
+             {assigned}. {settings}{copies}{power}"
         );
-        Err(refuse(code::REFUSED, text))
+        Err(Refusal::unconfirmed(text.trim_end_matches(['.', ' '])))
     }
 
     /// Removes the node from every list of nodes, and returns the groups that this narrows.

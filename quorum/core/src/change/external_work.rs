@@ -52,13 +52,13 @@ fn check_method(group: &Group, resource: &Resource) -> Result<(), Refusal> {
         return Ok(());
     }
     let (group, resource) = (&group.name, &resource.name);
-    Err(Refusal {
-        code: code::REFUSED,
-        text: format!(
+    Err(Refusal::new(
+        code::REFUSED,
+        format!(
             "{group}.{resource} works outside its group, and could continue on a lost node. Give \
              {group} proof=power, or remove the resource"
         ),
-    })
+    ))
 }
 
 /// Checks the wait of the current assignment, which a change of `proof` does not affect.
@@ -67,11 +67,11 @@ fn check_assignment(group: &Group, resource: &Resource) -> Result<(), Refusal> {
         return Ok(());
     }
     let (group, resource) = (&group.name, &resource.name);
-    Err(Refusal {
-        code: code::REFUSED,
-        text: format!(
+    Err(Refusal::new(
+        code::REFUSED,
+        format!(
             "{group} was started without the fencing that {resource} needs. First run: qctl group \
              stop {group}"
         ),
-    })
+    ))
 }

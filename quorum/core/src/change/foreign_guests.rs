@@ -4,6 +4,7 @@
 use super::moves::release_to;
 use super::validator::{Validated, Validator, refuse};
 use super::{Verb, code};
+use crate::database::Refusal;
 use crate::foreign_guests::{Record, Sighting, Update, describe_missing, missing_from};
 use crate::placement::State;
 use crate::views::Group;
@@ -51,9 +52,9 @@ impl Validator<'_> {
         if !yes {
             let text = format!(
                 "if the guest that was started by hand still runs on {node}, {name} will run twice \
-                 and lose data. Make sure that no part of {name} runs there, then add --yes"
+                 and lose data. Make sure that no part of {name} runs there"
             );
-            return Err(refuse(code::REFUSED, text));
+            return Err(Refusal::unconfirmed(text));
         }
         let mut record = Record::of(group);
         record.end(is_there);
@@ -67,9 +68,9 @@ impl Validator<'_> {
         if !yes {
             let text = format!(
                 "if the guest that was migrated from {node} still runs on any host, {name} will \
-                 run twice and lose data. Make sure that it has ended, then add --yes"
+                 run twice and lose data. Make sure that it has ended"
             );
-            return Err(refuse(code::REFUSED, text));
+            return Err(Refusal::unconfirmed(text));
         }
         let mut record = Record::of(group);
         record.give_up_missing(node);
@@ -79,12 +80,20 @@ impl Validator<'_> {
     /// Starts the group on the node of its foreign guest, and lets it take that process over.
     pub(super) fn adopt_guest(&self, name: &str, yes: bool) -> Validated {
         let group = self.changeable_group(name)?;
-        let node = self.node_for_adoption(group, yes).map_err(|why| {
+        let node = self.node_for_adoption(group).map_err(|why| {
             refuse(
                 code::REFUSED,
                 format!("cannot adopt a guest of {name}: {why}"),
             )
         })?;
+        let mut images = group.sightings().flat_map(|one| &one.process.images);
+        if let Some(image) = images.find(|one| !one.is_backup && !yes) {
+            let (target, image) = (&image.target, &image.name);
+            return Err(Refusal::unconfirmed(format!(
+                "cannot adopt a guest of {name}: its disk {target} is {image}, which the definition \
+                 does not name. Make sure that this image has the data to keep"
+            )));
+        }
         let mut record = Record::of(group);
         for one in &mut record.sightings {
             one.is_adopted = true;
@@ -99,7 +108,7 @@ impl Validator<'_> {
         Ok(effects)
     }
 
-    fn node_for_adoption<'g>(&'g self, group: &'g Group, yes: bool) -> Result<&'g str, String> {
+    fn node_for_adoption<'g>(&'g self, group: &'g Group) -> Result<&'g str, String> {
         let name = &group.name;
         let mut nodes = group.sightings().map(|one| one.name(self.views()));
         let Some(node) = nodes.next() else {
@@ -124,13 +133,6 @@ impl Validator<'_> {
         for Sighting { process, .. } in group.sightings() {
             if let Some(why) = &process.objection {
                 return Err(format!("the guest on {node} {why}"));
-            }
-            if let Some(image) = process.images.iter().find(|one| !one.is_backup && !yes) {
-                let (target, image) = (&image.target, &image.name);
-                return Err(format!(
-                    "its disk {target} is {image}, which the definition does not name. If that \
-                     image has the data to keep, add --yes"
-                ));
             }
         }
         Ok(node)

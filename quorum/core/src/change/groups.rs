@@ -5,6 +5,7 @@ use super::validator::{
     Validated, Validator, apply_settings, check_new_name, format_name_list, refuse,
 };
 use super::{NewResource, Setting, code};
+use crate::database::Refusal;
 use crate::views::{Group, ReferenceTarget, fields_of, key};
 use std::collections::BTreeSet;
 
@@ -104,9 +105,9 @@ impl Validator<'_> {
                 "is not running".into()
             };
             let text = format!(
-                "{name}, which {runs}, would be stopped and deleted. Its data on disks is kept. To confirm, add --yes"
+                "{name}, which {runs}, would be stopped and deleted. Its data on disks is kept"
             );
-            return Err(refuse(code::REFUSED, text));
+            return Err(Refusal::unconfirmed(text));
         }
         let mut edit = self.edit();
         let views = self.views();

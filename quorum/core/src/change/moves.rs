@@ -2,6 +2,7 @@
 
 use super::code;
 use super::validator::{Validated, Validator, format_name_list, refuse};
+use crate::database::Refusal;
 use crate::placement::{Obstacle, reserve_for_moves};
 use crate::views::{Edit, Group, Subset, key};
 
@@ -213,9 +214,9 @@ impl Validator<'_> {
         if !yes {
             let text = format!(
                 "this allows {name} to start elsewhere. If {node} is still running any part of the group, \
-                 its data will be lost. Make sure that {name} has stopped on {node}, then add --yes"
+                 its data will be lost. Make sure that {name} has stopped on {node}"
             );
-            return Err(refuse(code::REFUSED, text));
+            return Err(Refusal::unconfirmed(text));
         }
         let mut edit = self.edit();
         edit.set(group_key(group, "freed"), present.at.to_string());
@@ -260,7 +261,7 @@ const fn is_disk_obstacle(why: &Obstacle) -> bool {
     matches!(why, Obstacle::DiskIsWith(_))
 }
 
-fn cluster_stopped_refusal() -> crate::database::Refusal {
+fn cluster_stopped_refusal() -> Refusal {
     refuse(
         code::REFUSED,
         "the whole cluster is stopped. To start it: qctl cluster start",

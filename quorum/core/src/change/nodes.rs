@@ -5,6 +5,7 @@ use super::validator::{
     Validated, Validator, apply_settings, check_new_name, format_name_list, refuse,
 };
 use super::{Setting, code};
+use crate::database::{Refusal, RefusalKind};
 use crate::ids::NodeNumber;
 use crate::level::FINGERPRINT_PREFIX;
 use crate::level::Level;
@@ -108,7 +109,7 @@ impl Validator<'_> {
         }
         let text =
             format!("the old {name} is online, or was a moment ago. Switch it off, and try again");
-        Err(refuse(code::REFUSED, text))
+        Err(Refusal::of_kind(RefusalKind::LeaseNotExpired, text))
     }
 
     pub(super) fn renew_key(
@@ -160,7 +161,7 @@ impl Validator<'_> {
             let text = format!(
                 "{name} was evicted a moment ago, and its last lease may still be valid: repeat the command in a few seconds"
             );
-            return Err(refuse(code::REFUSED, text));
+            return Err(Refusal::of_kind(RefusalKind::LeaseNotExpired, text));
         }
         if old.fingerprint.as_deref() != Some(fingerprint) || old.evicted {
             if !replaces {

@@ -3,7 +3,7 @@
 use super::code;
 use super::moves::group_key;
 use super::validator::{Validated, Validator, refuse};
-use crate::database::Value;
+use crate::database::{Refusal, Value};
 use crate::ids::Position;
 use crate::placement::roll::Fault;
 use crate::placement::{Clock, faults_to_accept};
@@ -191,11 +191,11 @@ impl Validator<'_> {
                 "rebooting"
             };
             let text = format!(
-                "{} may still be {activity}, and could get groups meanwhile. Run qctl roll halt \
-                 and wait for it, or add --yes",
+                "{} may still be {activity}, and could get groups meanwhile. To avoid that, run \
+                 qctl roll halt and wait for it",
                 node.name
             );
-            return Err(refuse(code::REFUSED, text));
+            return Err(Refusal::unconfirmed(text));
         }
         begin_stage(edit, node, Stage::Skipped, self.position);
         Ok(())
@@ -313,16 +313,18 @@ fn set_checked(edit: &mut Edit<'_>, field: &str, value: Value) -> Result<(), Str
 
 fn check_acceptable(faults: &[Fault], yes: bool) -> Validated<()> {
     let fatal = Vec::from_iter(faults.iter().filter(|fault| fault.id().is_none()).cloned());
-    let text = if !fatal.is_empty() {
+    if !fatal.is_empty() {
         let faults = Fault::describe_all(&fatal, FAULTS_SHOWN_MAX);
-        format!("the roll could not finish: {faults}. Resolve that first; see qctl status")
-    } else if !faults.is_empty() && !yes {
+        let text =
+            format!("the roll could not finish: {faults}. Resolve that first; see qctl status");
+        return Err(refuse(code::REFUSED, text));
+    }
+    if !faults.is_empty() && !yes {
         let faults = Fault::describe_all(faults, FAULTS_SHOWN_MAX);
-        format!("the cluster is not ready for a roll: {faults}. To accept that, add --yes")
-    } else {
-        return Ok(());
-    };
-    Err(refuse(code::REFUSED, text))
+        let risk = format!("the cluster is not ready for a roll: {faults}");
+        return Err(Refusal::unconfirmed(risk));
+    }
+    Ok(())
 }
 
 fn accept(edit: &mut Edit<'_>, mut ids: BTreeSet<String>, faults: &[Fault]) -> Validated<()> {

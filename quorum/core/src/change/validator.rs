@@ -343,8 +343,7 @@ pub(super) fn check_new_name(kind: &str, name: &str) -> Validated<()> {
 }
 
 pub(super) fn refuse(code: u8, text: impl Into<String>) -> Refusal {
-    let text = text.into();
-    Refusal { code, text }
+    Refusal::new(code, text)
 }
 
 /// Formats a list of names for a message, truncating long lists.

@@ -2,7 +2,7 @@
 
 use super::validator::{Validated, Validator, apply_settings, format_name_list, refuse};
 use super::{Setting, code};
-use crate::database::Value;
+use crate::database::{Refusal, Value};
 use crate::fencing::FencingWait;
 use crate::views::{Edit, Field, FieldWriter, Views, fields_of, key, one_line};
 use crate::watchdog::{Report, Watchdog};
@@ -94,10 +94,10 @@ impl Validator<'_> {
         let obstacle = if watchdog.and_then(Watchdog::facts).is_none() {
             format!("{name} has no working watchdog. Run: qctl node watchdog set {name}")
         } else if !yes {
-            format!(
+            return Err(Refusal::unconfirmed(format!(
                 "the test moves all groups away from {name}, and lets its watchdog reset it \
-                 without a shutdown. To confirm, add --yes"
-            )
+                 without a shutdown"
+            )));
         } else if !node.paused || self.groups_on(name).next().is_some() {
             format!("{name} must be paused and run no group. Run: qctl node pause {name}")
         } else if self.seen.owner == name {

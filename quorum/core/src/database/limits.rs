@@ -4,6 +4,7 @@
 //! leaves room for the last two, the next, and a late write of an earlier owner. The log accepts up
 //! to a third, because the cluster's own entries, such as assignments, are never refused.
 
+use super::RefusalKind;
 use super::{Database, Effect, Refusal, code};
 use crate::views::DiskPlace;
 
@@ -125,13 +126,13 @@ impl Database {
                     .to_owned()
             }
         };
-        Err(Refusal {
-            code: code::REFUSED,
-            text: format!(
+        Err(Refusal::of_kind(
+            RefusalKind::DatabaseFull,
+            format!(
                 "the database would exceed {} KiB; delete something first{remedy}",
                 limit / 1024
             ),
-        })
+        ))
     }
 
     /// Returns a warning if the database is so full that even a move or a join may soon be refused.
@@ -150,15 +151,15 @@ impl Database {
         if self.bytes().min(self.bytes_limit()) <= limit {
             return Ok(());
         }
-        Err(Refusal {
-            code: code::REFUSED,
-            text: format!(
+        Err(Refusal::new(
+            code::REFUSED,
+            format!(
                 "the database has {} KiB, but the new log would hold only {} KiB; delete something \
                  first, or use a shared disk of 1 GiB or more",
                 self.bytes().div_ceil(1024),
                 limit / 1024
             ),
-        })
+        ))
     }
 }
 

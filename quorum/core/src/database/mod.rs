@@ -24,6 +24,7 @@ mod epochs;
 mod key;
 pub mod limits;
 mod recount;
+mod refusal;
 mod reply_cache;
 mod sum;
 mod transaction;
@@ -35,8 +36,9 @@ pub use epochs::{EpochStart, Epochs, Standing};
 pub(crate) use key::{HISTORY_ROOT, is_at_or_below};
 pub use key::{Key, ParseKeyError};
 pub(crate) use recount::DigestVerification;
+pub use refusal::{Refusal, RefusalKind};
 pub use reply_cache::{Answer, ReplyLookup};
-pub use transaction::{Effect, Refusal, RequestIdentity, Transaction, TransactionPayload};
+pub use transaction::{Effect, RequestIdentity, Transaction, TransactionPayload};
 pub use value::Value;
 
 use crate::ids::{ClusterId, Position};

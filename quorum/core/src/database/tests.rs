@@ -193,10 +193,7 @@ fn a_repeated_request_gets_its_first_answer_until_it_is_too_old() {
     let mut writer = Writer::new();
     let first = request_identity(writer.replica.position(), 1, 10);
     assert_eq!(writer.replica.answer_to(&first), ReplyLookup::New);
-    let refusal = Refusal {
-        code: 105,
-        text: "there is no such group".into(),
-    };
+    let refusal = Refusal::new(105, "there is no such group");
     let mut transaction = writer.next(TransactionPayload::Refusal(refusal.clone()));
     transaction.request = Some(first);
     let at = writer.write(transaction).position;
@@ -297,10 +294,10 @@ fn largest_replica_fits_into_a_checkpoint() {
         writer.write(transaction);
     }
     for i in 0..4096_u32 {
-        let mut transaction = writer.next(TransactionPayload::Refusal(Refusal {
-            code: 5,
-            text: "x".repeat(Refusal::TEXT_BYTES_MAX),
-        }));
+        let mut transaction = writer.next(TransactionPayload::Refusal(Refusal::new(
+            5,
+            "x".repeat(Refusal::TEXT_BYTES_MAX),
+        )));
         let mut random = [0; 16];
         random[..4].copy_from_slice(&i.to_be_bytes());
         let known = writer.replica.position();

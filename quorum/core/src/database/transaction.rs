@@ -1,6 +1,6 @@
 //! A database transaction, as stored in the log and applied by every node.
 
-use super::{Key, Value};
+use super::{Key, Refusal, Value};
 use crate::ids::{ClusterId, NodeNumber, Position, RequestId};
 use minicbor::{Decode, Encode};
 
@@ -103,30 +103,6 @@ impl Effect {
     pub fn concerns_history(&self) -> bool {
         let (Self::Set(key, _) | Self::Delete(key)) = self;
         key.is_history()
-    }
-}
-
-/// Why a request was refused.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
-pub struct Refusal {
-    /// The exit code for `qctl`.
-    #[n(0)]
-    pub code: u8,
-    /// A human-readable description of the problem and its remedy.
-    #[n(1)]
-    pub text: String,
-}
-
-impl Refusal {
-    /// Maximum length of the text in bytes. It is small because thousands of refusals are cached.
-    pub const TEXT_BYTES_MAX: usize = 1024;
-
-    /// Truncates the text to the maximum length.
-    #[must_use]
-    pub fn cut(mut self) -> Self {
-        let end = self.text.floor_char_boundary(Self::TEXT_BYTES_MAX);
-        self.text.truncate(end);
-        self
     }
 }
 

@@ -180,10 +180,10 @@ impl Node {
         if self.newest_database().views().has_node(from) {
             return self.premise_refusal(verb, consent);
         }
-        Some(Refusal {
-            code: code::REFUSED,
-            text: "this machine was evicted. Run the command on a node of the cluster".into(),
-        })
+        Some(Refusal::new(
+            code::REFUSED,
+            "this machine was evicted. Run the command on a node of the cluster",
+        ))
     }
 
     fn premise_refusal(&self, verb: &Verb, consent: Consent) -> Option<Refusal> {
@@ -195,13 +195,13 @@ impl Node {
             self.name_of(self.me).unwrap_or("the owner"),
             present.clauses.join("; "),
         );
-        Some(Refusal {
-            code: code::REFUSED,
-            text: format!(
+        Some(Refusal::new(
+            code::REFUSED,
+            format!(
                 "the command was confirmed for another state, so nothing was changed. Run qctl \
                  status on {me}, and repeat the command there if it is still right. Now {state}"
             ),
-        })
+        ))
     }
 
     fn newest_database(&self) -> &crate::database::Database {

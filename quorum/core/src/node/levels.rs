@@ -92,6 +92,6 @@ impl Node {
                 .then(|| format!("{name} runs an older qctl. Upgrade it first"))
         })?;
         let code = code::REFUSED;
-        Some(Refusal { code, text })
+        Some(Refusal::new(code, text))
     }
 }

@@ -359,7 +359,7 @@ impl Node {
             return None;
         };
         let code = code::REFUSED;
-        Some(Refusal { code, text })
+        Some(Refusal::new(code, text))
     }
 }
 

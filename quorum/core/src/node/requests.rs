@@ -399,12 +399,10 @@ impl Node {
         for (ticket, request) in asked {
             if self.requests.is_full() {
                 let answer = Answer::Refused {
-                    refusal: Refusal {
-                        code: crate::change::code::REFUSED,
-                        text:
-                            "too many pending requests on this node; try again when some have completed"
-                                .into(),
-                    },
+                    refusal: Refusal::new(
+                        crate::change::code::REFUSED,
+                        "too many pending requests on this node; try again when some have completed",
+                    ),
                 };
                 let output = self.requests.route_reply(requester, ticket, answer);
                 self.outputs.extend(output);
@@ -489,10 +487,8 @@ impl Node {
             everywhere: request.everywhere,
         };
         ordering.submit(now.at, now.clock.wall_ms, ask, |newest, position| {
-            let change = change.map_err(|why| Refusal {
-                code: crate::change::code::USAGE,
-                text: why.to_string(),
-            })?;
+            let change =
+                change.map_err(|why| Refusal::new(crate::change::code::USAGE, why.to_string()))?;
             let validate =
                 || change.validate_with_node_limit(newest, &seen, position, self.node_limit);
             let effects = objection.map_or_else(validate, Err)?;
@@ -539,7 +535,11 @@ impl Node {
         }
     }
 
-    pub(super) fn deliver_reply(&mut self, ticket: u64, answer: Answer) {
+    pub(super) fn deliver_reply(&mut self, ticket: u64, mut answer: Answer) {
+        if let Answer::Refused { refusal } = answer {
+            let refusal = super::compat::typed_refusal(refusal);
+            answer = Answer::Refused { refusal };
+        }
         let output = self.requests.record_reply(ticket, answer);
         self.outputs.extend(output);
     }
@@ -564,10 +564,7 @@ impl From<Reply> for Answer {
             Reply::Done { position, changed } => Self::Done { position, changed },
             Reply::Refused { refusal, .. } => Self::Refused { refusal },
             Reply::Wrong(why) => Self::Refused {
-                refusal: Refusal {
-                    code: crate::change::code::USAGE,
-                    text: why.to_string(),
-                },
+                refusal: Refusal::new(crate::change::code::USAGE, why.to_string()),
             },
             Reply::TooOld => Self::TooOld,
             Reply::Unknown(why) => Self::Unknown {

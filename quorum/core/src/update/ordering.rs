@@ -24,6 +24,7 @@ use crate::database::{
     TransactionPayload,
 };
 use crate::ids::{ClusterId, Epoch, NodeNumber, Position};
+use crate::level::Level;
 use crate::level_migration;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -177,7 +178,11 @@ impl Ordering {
         {
             Ok(effects) => TransactionPayload::Change(effects),
             Err(refusal) if self.guards.stands(Guard::RefusalsAreRecords) => {
-                TransactionPayload::Refusal(refusal.cut())
+                // All nodes must cache the same reply, and those of level 6 know only its text.
+                match self.newest.views().cluster.has_level(Level::SEVEN) {
+                    true => TransactionPayload::Refusal(refusal.cut()),
+                    false => TransactionPayload::Refusal(refusal.cut().into_plain()),
+                }
             }
             Err(refusal) => {
                 let position = self.replica.position();

@@ -208,7 +208,9 @@ impl Script {
                 replaces: false,
             }
         };
-        self.0.ask(&verb.into()).map_err(|refusal| refusal.text)?;
+        self.0
+            .ask(&verb.into())
+            .map_err(|refusal| refusal.to_string())?;
         self.0.start_service(node);
         Ok(())
     }

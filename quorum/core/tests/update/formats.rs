@@ -35,10 +35,7 @@ fn records() -> Vec<Record> {
         Effect::Set("nodes/b/paused".parse().expect("a key"), true.into()),
     ];
     let begins = TransactionPayload::Epoch { mark: 77, effects };
-    let refusal = quorum_core::database::Refusal {
-        code: 105,
-        text: "there is no such group".into(),
-    };
+    let refusal = quorum_core::database::Refusal::new(105, "there is no such group").into_plain();
     let id = quorum_core::ids::RequestId {
         known: at(3, 1),
         random: [9; 16],

@@ -467,7 +467,7 @@ impl World {
             return Err("it gives no orders".into());
         };
         ordering.submit(now, 0, ask, |newest, _| {
-            let refusal = |text: String| Refusal { code: 36, text };
+            let refusal = |text: String| Refusal::new(36, text);
             let there = |key: &&String| newest.get(key).is_some();
             if let Some(key) = request.only_with.as_ref().filter(|key| !there(key)) {
                 return Err(refusal(format!("there is no {key}")));

@@ -7,6 +7,8 @@
 //!      │◄──────────────────── 0, reply or 1, reason │
 //! ```
 //!
+//! A joiner of level 7 or later gets a refusal as 2 and its CBOR, which includes its kind.
+//!
 //! The joining node sends the secret only to the node that the invitation token identifies.
 
 use super::host::{self, CloseReason};
@@ -15,6 +17,10 @@ use crate::identity::{Identity, SERVER_NAME};
 use crate::invite::{Invitations, Secret, Token};
 use quorum_arbiter::host::now;
 use quorum_arbiter::process::threads;
+use quorum_core::database::Refusal;
+use quorum_core::level::Level;
+use quorum_core::node::compat;
+use quorum_core::wire;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -46,7 +52,8 @@ const ADMISSION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The first byte of a reply.
 const REPLY_WELCOME: u8 = 0;
-const REPLY_REFUSED: u8 = 1;
+const REPLY_REFUSED_PLAIN: u8 = 1;
+const REPLY_REFUSED: u8 = 2;
 
 /// A joining node that has presented a valid invitation. Dropping this value sends the node an
 /// error saying that no decision was made.
@@ -55,7 +62,8 @@ pub struct InvitedJoiner {
     fingerprint: Fingerprint,
     address: SocketAddr,
     request: Vec<u8>,
-    reply: oneshot::Sender<Result<Vec<u8>, String>>,
+    level: Level,
+    reply: oneshot::Sender<Result<Vec<u8>, Refusal>>,
 }
 
 impl InvitedJoiner {
@@ -77,6 +85,11 @@ impl InvitedJoiner {
         &self.request
     }
 
+    /// Records the protocol level that the joiner's request states.
+    pub const fn set_level(&mut self, level: Level) {
+        self.level = level;
+    }
+
     /// Admits the joiner, and sends it the reply (at most 64 KiB).
     pub fn welcome(self, reply: Vec<u8>) {
         // A joiner that has disconnected can retry.
@@ -84,9 +97,13 @@ impl InvitedJoiner {
     }
 
     /// Rejects the joiner with a reason.
-    pub fn refuse(self, why: &str) {
+    pub fn refuse(self, why: impl Into<Refusal>) {
+        let refusal = match self.level >= Level::SEVEN {
+            true => why.into(),
+            false => why.into().into_plain(),
+        };
         // A joiner that has disconnected can retry.
-        drop(self.reply.send(Err(why.to_owned())));
+        drop(self.reply.send(Err(refusal)));
     }
 }
 
@@ -105,7 +122,7 @@ pub enum JoinError {
     WrongNode(SocketAddr),
     /// The cluster refused to admit the node.
     #[error("{0}")]
-    Refused(String),
+    Refused(Refusal),
     /// Too many nodes are joining at once. The request was not processed.
     #[error("too many machines are joining at the same time")]
     Crowded,
@@ -141,16 +158,18 @@ pub(super) async fn serve_joiner(
         connection.close(CloseReason::ProtocolViolation.code(), CLOSE_NO_REQUEST);
         return;
     };
+    let plain = |why: &str| Refusal::from(why).into_plain();
     let reply = match split_secret_and_request(&bytes) {
-        None => Err("the request is truncated".to_owned()),
+        None => Err(plain("the request is truncated")),
         Some((secret, request)) => match invitations.redeem(now(), secret, who) {
-            Err(why) => Err(why.to_string()),
+            Err(why) => Err(plain(&why.to_string())),
             Ok(()) => {
                 let (reply, decision) = oneshot::channel();
                 on_joiner(InvitedJoiner {
                     fingerprint: who,
                     address: connection.remote_address(),
                     request: request.to_vec(),
+                    level: Level::OLDEST,
                     reply,
                 });
                 let decision = tokio::time::timeout(ADMISSION_TIMEOUT, decision).await;
@@ -158,16 +177,16 @@ pub(super) async fn serve_joiner(
                 decision
                     .ok()
                     .and_then(Result::ok)
-                    .unwrap_or_else(|| Err(none.to_owned()))
+                    .unwrap_or_else(|| Err(plain(none)))
             }
         },
     };
-    let mut bytes = vec![if reply.is_ok() {
-        REPLY_WELCOME
-    } else {
-        REPLY_REFUSED
-    }];
-    bytes.extend(reply.unwrap_or_else(String::into_bytes));
+    let (first, rest) = match reply {
+        Ok(welcome) => (REPLY_WELCOME, welcome),
+        Err(refusal) if refusal.is_plain() => (REPLY_REFUSED_PLAIN, refusal.text.into_bytes()),
+        Err(refusal) => (REPLY_REFUSED, wire::to_bytes(&refusal)),
+    };
+    let bytes = [vec![first], rest].concat();
     // The joiner closes the connection when it has read the reply.
     let send_reply = async {
         reply_stream.write_all(&bytes).await.ok()?;
@@ -309,7 +328,7 @@ fn is_too_busy(why: &quinn::ConnectionError) -> bool {
 fn not_admitted_error() -> JoinError {
     let why = "the cluster is not accepting new nodes because the invitation has expired or the \
         service was restarted; create a new invitation";
-    JoinError::Refused(why.to_owned())
+    JoinError::Refused(why.into())
 }
 
 async fn send_request(
@@ -334,9 +353,13 @@ async fn send_request(
     let reply = exchange.await.ok_or_else(|| unknown(connection))?;
     match reply.split_first() {
         Some((&REPLY_WELCOME, reply)) => Ok(reply.to_vec()),
-        Some((&REPLY_REFUSED, why)) => Err(JoinError::Refused(
-            String::from_utf8_lossy(why).into_owned(),
-        )),
+        Some((&REPLY_REFUSED, refusal)) => {
+            Err(minicbor::decode(refusal).map_or_else(|_| unknown(connection), JoinError::Refused))
+        }
+        Some((&REPLY_REFUSED_PLAIN, why)) => {
+            let plain = Refusal::from(&*String::from_utf8_lossy(why)).into_plain();
+            Err(JoinError::Refused(compat::typed_refusal(plain)))
+        }
         Some(_) | None => Err(unknown(connection)),
     }
 }

@@ -157,7 +157,7 @@ impl Disks {
             let what = "nothing would prevent another machine from running the same services and \
                 writing to the same disks";
             let next = "make sure that all other machines in the cluster are off and will stay off, then add --yes";
-            return refuse(what.to_owned(), next);
+            return refuse(what.to_owned(), next).map(Problem::needing_consent);
         }
         let times = &cx.times;
         // After this time, heartbeats from any live node would have arrived.

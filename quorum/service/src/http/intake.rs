@@ -329,12 +329,8 @@ async fn deliver_replies(mut answered: mpsc::UnboundedReceiver<ReplyBatch>) {
 
 /// Returns the error for a request whose outcome is unknown.
 fn unknown_outcome_problem(code: u8, message: &str) -> Problem {
-    Problem {
-        code,
-        outcome: Outcome::Unknown,
-        message: message.to_owned(),
-        next: "check `qctl status`, then run the same command again".to_owned(),
-    }
+    let next = "check `qctl status`, then run the same command again";
+    Problem::new(code, message, next).with_outcome(Outcome::Unknown)
 }
 
 /// Adapts an error to a request that cannot have changed anything.

@@ -74,10 +74,8 @@ impl DestroyDriver {
                 start_query(cx, queries, ask, &query, &Question::End { by });
             }
             Ok(Step::DeferResponse(result)) => {
-                let result = result.map_err(|failure| Problem {
-                    outcome: Outcome::Done,
-                    ..failure.into()
-                });
+                let result =
+                    result.map_err(|failure| Problem::from(failure).with_outcome(Outcome::Done));
                 self.response = Some((ask, result.map(|()| destruction_document(cx, true))));
             }
             Err(failure) => ask.reply.fail(failure.into()),

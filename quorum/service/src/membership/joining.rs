@@ -46,9 +46,6 @@ pub(crate) struct WithFormerKeys<T> {
     pub(crate) former_keys: Vec<String>,
 }
 
-/// The prefix of the error message for a machine that belongs to another cluster.
-pub const OTHER_CLUSTER: &str = "this machine belongs to another cluster";
-
 /// The reply to an accepted join request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Admission {

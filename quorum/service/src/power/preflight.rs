@@ -42,7 +42,7 @@ pub(crate) fn start(
     let change = Change::from(verb.clone());
     let seen = cx.node.node_facts(now());
     if let Err(refusal) = change.validate(database, &seen, database.position()) {
-        return ask.reply.fail(Problem::new(refusal.code, refusal.text, ""));
+        return ask.reply.fail(Problem::from(refusal));
     }
     let query = Query {
         purpose: Purpose::PowerPreflight(node.to_owned(), Box::new(change.verb)),

@@ -67,11 +67,8 @@ pub(crate) fn fence(cx: &Context, ask: &Ask) -> ParsedChange {
     }
     if !yes && !is_validation_only(ask) {
         let what = format!("fencing {node} needs a confirmation");
-        return Err(Problem::new(
-            code::REFUSED,
-            what,
-            "repeat the request with \"yes\": true",
-        ));
+        let next = "repeat the request with \"yes\": true";
+        return Err(Problem::new(code::REFUSED, what, next).needing_consent());
     }
     let goal = Some(Goal::Fenced(node.clone()));
     match (mode, method) {

@@ -175,9 +175,8 @@ pub(crate) fn finish(
     }
     if !risks.is_empty() && !request.yes {
         let next = format!("qctl cluster set profile={} --yes", to.name());
-        return ask
-            .reply
-            .fail(Problem::new(code::REFUSED, risks.join("; "), next));
+        let problem = Problem::new(code::REFUSED, risks.join("; "), next);
+        return ask.reply.fail(problem.needing_consent());
     }
     // A client that has given up may believe that nothing has changed.
     if ask.reply.is_wanted() {

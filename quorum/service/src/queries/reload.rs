@@ -172,10 +172,7 @@ pub(crate) fn finish(cx: &Context, ask: Ask, group: &str, outcome: Outcome) {
         let what =
             format!("the reload of {group} did not finish in time, and may still be running");
         let problem = Problem::new(Exit::TimedOut.code(), what, format!("qctl why {group}"));
-        Err(Problem {
-            outcome: admin::Outcome::Unknown,
-            ..problem
-        })
+        Err(problem.with_outcome(admin::Outcome::Unknown))
     });
     let who = &ask.who.name;
     let text = match &result {

@@ -1,11 +1,11 @@
 //! Binds a change that needs a confirmation to the state that its operator saw.
 //!
 //! That is the state of this node when the request arrives. A dry run, and a refusal for lack of
-//! `--yes`, print it as a token, with which `--if` extends the binding back to that time.
+//! `--yes`, carry it as a token, with which `--if` extends the binding back to that time.
 
 use crate::base::Context;
 use crate::base::client::Ask;
-use quorum_api::admin::Problem;
+use quorum_api::admin::{Premise, Problem};
 use quorum_api::requests::Terms;
 use quorum_arbiter::host::now;
 use quorum_core::change::{Verb, code};
@@ -39,19 +39,19 @@ pub(crate) fn bind(cx: &Context, ask: &mut Ask, verb: &Verb) -> Result<(), Probl
     Ok(())
 }
 
-/// Returns the line of a plan that names the state and its token.
-pub(crate) fn remark(cx: &Context, ask: &Ask, verb: &Verb) -> Option<String> {
-    let (token, state) = (token(ask.consent?), Consent::describe(&cx.node, verb)?);
-    Some(format!(
-        "{state}. To act only in this state, add --if {token}"
-    ))
+/// Returns the state to which the request is bound, with its token.
+pub(crate) fn premise(cx: &Context, ask: &Ask, verb: &Verb) -> Option<Premise> {
+    Some(Premise {
+        token: token(ask.consent?),
+        state: Consent::describe(&cx.node, verb)?,
+    })
 }
 
-/// Completes the advice to add `--yes` with a [`remark`]. The operator now goes to check something,
+/// Adds the [`premise`] to a problem that needs consent. The operator now goes to check something,
 /// and the state can change meanwhile.
-pub(crate) fn with_premise(problem: Problem, remark: Option<String>) -> Problem {
-    match remark.filter(|_| problem.message.ends_with("add --yes")) {
-        Some(next) => Problem { next, ..problem },
-        None => problem,
+pub(crate) fn with_premise(mut problem: Problem, premise: Option<Premise>) -> Problem {
+    if let Some(consent) = &mut problem.consent {
+        consent.premise = premise;
     }
+    problem
 }

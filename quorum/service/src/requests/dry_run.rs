@@ -42,14 +42,14 @@ pub(super) fn dry_run(cx: &Context, ask: Ask, mut change: Change, remarks: Vec<S
     {
         *yes = true;
     }
-    let premise = super::consent::remark(cx, &ask, &change.verb);
+    let premise = super::consent::premise(cx, &ask, &change.verb);
     let (node, now) = (cx.node.take_snapshot(), clock());
     reply_from_thread(ask, move |_| {
         let (state, stale) = planning_state(&node, now);
         let plan = state.plan_change(&change);
-        let mut plan = plan.map_err(|refusal| Problem::new(refusal.code, refusal.text, ""))?;
-        plan.remarks
-            .extend(remarks.into_iter().chain(stale).chain(premise));
+        let mut plan = plan.map_err(Problem::from)?;
+        plan.remarks.extend(remarks.into_iter().chain(stale));
+        plan.premise = premise;
         Ok(plan)
     });
 }

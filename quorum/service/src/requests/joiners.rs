@@ -3,12 +3,13 @@
 use crate::base::initiators::{Initiators, WithInitiators};
 use crate::base::{Context, clock, node_faults};
 use crate::disks::hosting::Hosting;
-use crate::membership::joining::{JoinRequest, OTHER_CLUSTER, RejoinRequest, WithFormerKeys};
+use crate::membership::joining::{JoinRequest, RejoinRequest, WithFormerKeys};
 use crate::membership::versions;
 use crate::requests::pending::{PendingChange, PendingRequests};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::change::{ADMISSION_REASON, Verb};
+use quorum_core::database::{Refusal, RefusalKind};
 use quorum_net::comms::InvitedJoiner;
 use quorum_net::invite::Invitations;
 use std::time::Duration;
@@ -37,14 +38,15 @@ pub(crate) fn on_join_request(
     hosting: &mut Hosting,
     joiner: InvitedJoiner,
 ) {
+    let Some(joiner) = versions::refuse_if_too_old(cx, joiner) else {
+        return;
+    };
     if crate::membership::profile::changing(&cx.node, now()).is_some() {
-        return joiner.refuse(
-            "the cluster's timing profile is changing; join when qctl status no longer shows that",
-        );
+        let text =
+            "the cluster's timing profile is changing; join when qctl status no longer shows that";
+        return joiner.refuse(Refusal::of_kind(RefusalKind::ProfileChanging, text));
     }
-    let joiner = versions::refuse_if_too_old(cx, joiner);
-    let Some(joiner) = joiner.and_then(|joiner| hosting.intercept_witness(cx, invitations, joiner))
-    else {
+    let Some(joiner) = hosting.intercept_witness(cx, invitations, joiner) else {
         return;
     };
     let WithFormerKeys {
@@ -60,17 +62,18 @@ pub(crate) fn on_join_request(
         former_keys,
     } = match serde_json::from_slice(joiner.request()) {
         Ok(request) => request,
-        Err(why) => return joiner.refuse(&format!("invalid request: {why}")),
+        Err(why) => return joiner.refuse(format!("invalid request: {why}")),
     };
     let is_seated = belongs_to.is_some();
     if belongs_to.is_some_and(|cluster| cluster != cx.seat.cluster) {
         let cluster = &cx.seat.name;
-        return joiner.refuse(&format!(
-            "{OTHER_CLUSTER} (not {cluster}), and cannot reach any of its nodes"
-        ));
+        let text = format!(
+            "this machine belongs to another cluster (not {cluster}), and cannot reach any of its nodes"
+        );
+        return joiner.refuse(Refusal::of_kind(RefusalKind::OtherCluster, text));
     }
     if let Some(why) = shared_initiator(cx, &joiner, &former_keys, &request.name, &initiators) {
-        return joiner.refuse(&why);
+        return joiner.refuse(why);
     }
     let until = now() + EVICTION_TIMEOUT;
     pending.joiners.push(WaitingJoiner {

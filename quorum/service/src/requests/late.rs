@@ -28,7 +28,7 @@ pub(super) fn report_late_change(cx: &Context, command: &str, answer: &Answer) {
     let outcome = match answer {
         Answer::Done { changed: true, .. } => "has now been applied".to_owned(),
         Answer::Done { changed: false, .. } => "had nothing left to change".to_owned(),
-        Answer::Refused { refusal } => format!("was refused: {}", refusal.text),
+        Answer::Refused { refusal } => format!("was refused: {refusal}"),
         Answer::TooOld | Answer::Unknown { .. } => "may or may not have been applied".to_owned(),
     };
     cx.journal

@@ -21,7 +21,7 @@ use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, clock};
 use crate::disks::hosting::Hosting;
 use crate::membership::{joining, leaving};
-use quorum_api::admin::{Outcome, Problem};
+use quorum_api::admin::{Outcome, Premise, Problem};
 use quorum_api::documents::Changed;
 use quorum_api::requests::Terms;
 use quorum_arbiter::host::now;
@@ -50,7 +50,7 @@ impl Requester {
     fn fail(self, problem: Problem) {
         match self {
             Self::Client(ask) => ask.reply.fail(problem),
-            Self::Joiner(joiner, _) => joiner.refuse(&problem.message),
+            Self::Joiner(joiner, _) => joiner.refuse(problem.message),
             Self::Late(..) => {}
         }
     }
@@ -67,7 +67,7 @@ pub(crate) struct PendingChange {
     /// Notes for the client, in addition to the outcome.
     remarks: Vec<String>,
     /// The state that a confirmation would refer to, with its token.
-    premise: Option<String>,
+    premise: Option<Premise>,
     /// The health checks whose first results belong in the reply.
     checks: Option<Box<CheckChanges>>,
     /// The period whose end this node has computed as a time of day.
@@ -223,6 +223,7 @@ impl PendingChange {
             (Requester::Late(command, _), answer) => {
                 late::report_late_change(cx, &command, &answer);
             }
+            (Requester::Joiner(joiner, _), Answer::Refused { refusal }) => joiner.refuse(refusal),
             (requester, answer) => {
                 let problem = texts::answer_error(answer);
                 requester.fail(consent::with_premise(problem, self.premise));
@@ -359,7 +360,7 @@ impl PendingRequests {
         if is_validation_only(&ask) {
             return dry_run::dry_run(cx, ask, Change { verb, only_at }, remarks);
         }
-        let premise = consent::remark(cx, &ask, &verb);
+        let premise = consent::premise(cx, &ask, &verb);
         let consent = ask.consent;
         // The request may have waited in the socket of a stalled service.
         if consent.is_some() && !ask.reply.is_wanted() {

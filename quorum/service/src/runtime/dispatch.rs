@@ -336,8 +336,8 @@ impl Service {
         }
         let mut allowed = self.copies.may_use_copy(&self.cx, &verb);
         if let Some(plan) = self.copies.refill_plan(&self.cx, &verb) {
-            let remark = consent::remark(&self.cx, &ask, &verb);
-            allowed = allowed.and(Err(consent::with_premise(plan, remark)));
+            let premise = consent::premise(&self.cx, &ask, &verb);
+            allowed = allowed.and(Err(consent::with_premise(plan, premise)));
         }
         match allowed.and_then(|()| preflight::preflight_query(&self.cx, &self.copies, &verb)) {
             Ok(Some(query)) => {

@@ -431,7 +431,7 @@ impl World {
     pub(super) fn run_operator_command(&mut self, verb: Verb) -> Result<(), String> {
         let seen = self.planner_view();
         let result = self.owner.apply_change(verb, &seen);
-        result.map(drop).map_err(|refusal| refusal.text)
+        result.map(drop).map_err(|refusal| refusal.to_string())
     }
 
     /// Recovers the log from a node's database, as an operator would.

@@ -11,6 +11,7 @@ use quorum_api::requests::{Invitation, InviteWitness};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::change::{Verb, code};
+use quorum_core::database::{Refusal, RefusalKind};
 use quorum_core::views::check_name;
 use quorum_net::comms::InvitedJoiner;
 use quorum_net::hosted::Roster;
@@ -112,7 +113,7 @@ impl Hosting {
                 let key = self.listed_key(cx, &request).unwrap_or(key);
                 let disk = DiskName::new(HostKind::Witness, &request.witness, &request.addresses, key);
                 match self.witness_refusal(cx, &request, &disk) {
-                    Some(why) => joiner.refuse(&why),
+                    Some(why) => joiner.refuse(why),
                     None => self.record_witness(cx, joiner, disk),
                 }
             }
@@ -146,20 +147,22 @@ impl Hosting {
         cx: &Context,
         request: &WitnessRequest,
         disk: &DiskName,
-    ) -> Option<String> {
+    ) -> Option<Refusal> {
         let (cluster, id, name) = (&cx.seat.name, &cx.seat.cluster, &disk.host);
         if let Err(why) = check_name(name) {
-            return Some(format!("the name of the witness {why}"));
+            return Some(format!("the name of the witness {why}").into());
         }
         if request.belongs_to.as_ref().is_some_and(|other| other != id) {
-            return Some(format!(
-                "this machine is a witness of a cluster other than {cluster}"
-            ));
+            let text = format!("this machine is a witness of a cluster other than {cluster}");
+            return Some(Refusal::of_kind(RefusalKind::OtherWitness, text));
         }
         if request.node_of.as_ref() == Some(id) {
-            return Some(format!(
-                "this machine is a node of {cluster}, and already hosts a quorum disk for it"
-            ));
+            return Some(
+                format!(
+                    "this machine is a node of {cluster}, and already hosts a quorum disk for it"
+                )
+                .into(),
+            );
         }
         if DiskName::parse(&disk.to_string()).as_ref() != Some(disk) {
             return Some("a witness needs an address that the nodes can reach".into());
@@ -170,9 +173,9 @@ impl Hosting {
                 (other.host == *name, other.fingerprint == disk.fingerprint);
             let machine = other.machine();
             if same_key && (!same_name || other.kind != disk.kind) {
-                return Some(format!(
-                    "this machine is already registered in {cluster} as {machine}"
-                ));
+                return Some(
+                    format!("this machine is already registered in {cluster} as {machine}").into(),
+                );
             }
             if same_name && !same_key {
                 let remedy = match other.kind {
@@ -181,12 +184,12 @@ impl Hosting {
                     }
                     HostKind::Node => String::new(),
                 };
-                return Some(format!("{machine} already exists in {cluster}{remedy}"));
+                return Some(format!("{machine} already exists in {cluster}{remedy}").into());
             }
         }
         let others = hosts.all.iter().filter(|host| host.node.is_none());
         let is_full = others.filter(|host| host.disk.host != *name).count() >= WITNESSES_MAX;
-        is_full.then(|| format!("a cluster can have at most {WITNESSES_MAX} witnesses"))
+        is_full.then(|| format!("a cluster can have at most {WITNESSES_MAX} witnesses").into())
     }
 
     fn record_witness(&mut self, cx: &mut Context, joiner: InvitedJoiner, disk: DiskName) {

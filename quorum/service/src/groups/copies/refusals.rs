@@ -7,6 +7,7 @@ use crate::groups::copies::Replication;
 use quorum_api::admin::Problem;
 use quorum_core::Instant;
 use quorum_core::change::{Verb, code};
+use quorum_core::database::Refusal;
 use std::time::Duration;
 
 /// A node reports a change of its copy within this time.
@@ -67,9 +68,12 @@ impl Replication {
         let stake = self.report(number, group)?.at_stake.as_ref()?;
         let what = format!(
             "the copy of {group} on {node} {stake}. It would be discarded, and whatever only it has \
-             would be permanently lost. To confirm, add --yes"
+             would be permanently lost"
         );
-        Some(Problem::new(code::REFUSED, what, "save that copy first"))
+        Some(Problem {
+            next: "save that copy first".into(),
+            ..Refusal::unconfirmed(what).into()
+        })
     }
 
     /// Rejects a change that would start from a copy that its node reports as incomplete, or that

@@ -153,7 +153,7 @@ impl Reports {
         if !request.yes && !crate::base::client::is_validation_only(ask) {
             let what = format!("raising the protocol level to {level} cannot be undone");
             let next = "qctl cluster upgrade --yes";
-            return Err(Problem::new(code::REFUSED, what, next));
+            return Err(Problem::new(code::REFUSED, what, next).needing_consent());
         }
         Ok((Verb::RaiseLevel { level }, None))
     }
@@ -220,12 +220,14 @@ pub(crate) fn conditions(cx: &Context) -> impl Iterator<Item = Condition> {
 }
 
 /// Rejects a joiner whose program does not support the cluster's protocol level. Any other joiner
-/// is returned to the caller.
-pub(crate) fn refuse_if_too_old(cx: &Context, joiner: InvitedJoiner) -> Option<InvitedJoiner> {
+/// is returned to the caller, with its level set.
+pub(crate) fn refuse_if_too_old(cx: &Context, mut joiner: InvitedJoiner) -> Option<InvitedJoiner> {
     let level = Level::new(cx.node.views().cluster.level).max(Level::OLDEST);
     let request = serde_json::from_slice::<WithBuild<AnyRequest>>(joiner.request());
-    if request.is_ok_and(|request| request.build.level() < level) {
-        joiner.refuse(&format!(
+    let its_level = request.ok().map(|request| request.build.level());
+    joiner.set_level(its_level.unwrap_or(Level::OLDEST));
+    if its_level.is_some_and(|its_level| its_level < level) {
+        joiner.refuse(format!(
             "{} is at protocol level {level}, which this machine's qctl does not support. \
              Install qctl {} here, and use a new invitation",
             cx.seat.name,

@@ -38,7 +38,7 @@ impl OfflineCluster {
         if file.section("nodes").count() > NODES_MAX {
             let text = format!("a cluster can have at most {NODES_MAX} nodes");
             let code = code::USAGE;
-            return Err(Refusal { code, text }.into());
+            return Err(Refusal::new(code, text).into());
         }
         let level = i64::from(Level::NEWEST.number());
         let log_end = i64::try_from(LARGE_LOG_BYTES).unwrap_or(i64::MAX);

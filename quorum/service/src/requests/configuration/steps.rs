@@ -210,7 +210,7 @@ impl<'a> Splitter<'a> {
             let object = &step.objects[0].object;
             let text = format!("the change to {object} is too large: apply it in several parts");
             let code = code::USAGE;
-            return Err(Refusal { code, text });
+            return Err(Refusal::new(code, text));
         }
         let effects = self.outlook.evaluate(&change, &self.database)?;
         let instances = step

@@ -78,30 +78,22 @@ pub(super) fn dropped_error(now: Instant, delivery: Delivery) -> Problem {
 }
 
 fn timeout_error(outcome: Outcome, message: String, next: &str) -> Problem {
-    Problem {
-        code: EXIT_TIMED_OUT,
-        outcome,
-        message,
-        next: next.to_owned(),
-    }
+    Problem::new(EXIT_TIMED_OUT, message, next).with_outcome(outcome)
 }
 
 /// Converts an unsuccessful answer into an error.
 pub(super) fn answer_error(answer: Answer) -> Problem {
     match answer {
-        Answer::Refused { refusal } => Problem::new(refusal.code, refusal.text, ""),
-        Answer::TooOld => Problem {
-            code: EXIT_OUTCOME_UNKNOWN,
-            outcome: Outcome::Unknown,
-            message: "it is no longer known whether the change was applied".into(),
-            next: "check qctl status, then repeat the command if needed".into(),
-        },
-        Answer::Unknown { why } => Problem {
-            code: EXIT_OUTCOME_UNKNOWN,
-            outcome: Outcome::Unknown,
-            message: why,
-            next: "qctl status".into(),
-        },
+        Answer::Refused { refusal } => refusal.into(),
+        Answer::TooOld => Problem::new(
+            EXIT_OUTCOME_UNKNOWN,
+            "it is no longer known whether the change was applied",
+            "check qctl status, then repeat the command if needed",
+        )
+        .with_outcome(Outcome::Unknown),
+        Answer::Unknown { why } => {
+            Problem::new(EXIT_OUTCOME_UNKNOWN, why, "qctl status").with_outcome(Outcome::Unknown)
+        }
         Answer::Done { .. } => Problem::new(0, "done", ""),
     }
 }

@@ -107,7 +107,7 @@ fn execute(
             all.run(SHORT_WAIT);
             let answer = ticket.and_then(|ticket| all.world.operators.answers.get(&ticket));
             if let Some(Answer::Refused { refusal, .. }) = answer {
-                return Ok(Some(format!("refused: {}", refusal.text)));
+                return Ok(Some(format!("refused: {refusal}")));
             }
         }
         "off" | "on" => {

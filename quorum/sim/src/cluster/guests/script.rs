@@ -112,7 +112,7 @@ impl World {
         let (text, _) =
             self.run_guest_until(Duration::from_secs(10), |world, _| answer(world).is_some());
         match answer(self) {
-            Some(Answer::Refused { refusal }) => format!("{text}refused: {}\n", refusal.text),
+            Some(Answer::Refused { refusal }) => format!("{text}refused: {refusal}\n"),
             Some(_) | None => text,
         }
     }
