@@ -64,7 +64,7 @@ impl Serve {
         let service = service.map_err(|why| {
             let next = match why {
                 ServeError::NoCluster => NO_CLUSTER_ADVICE,
-                ServeError::EarlierLevel(_) => quorum_core::level_migration::NEXT_STEP,
+                ServeError::EarlierLevel(_) => &quorum_core::level_migration::next_step(),
                 ServeError::Comms(CommsError::Address { .. }) => {
                     "if this machine's address has changed: qctl cluster start --address NEW"
                 }

@@ -21,6 +21,7 @@
 use crate::database::{Refusal, code};
 use crate::views::Cluster;
 use minicbor::{Decode, Encode};
+use quorum_advice::{Step, advice};
 use std::fmt;
 
 /// The prefix of each stored fingerprint.
@@ -80,12 +81,13 @@ impl Cluster {
         if self.has_level(level) {
             return Ok(());
         }
+        let present = Level::new(self.level);
         Err(Refusal::new(
             code::REFUSED,
-            format!(
-                "{feature} needs protocol level {level}, but the cluster is at level {}. \
-                 Install this version on every machine, then run: qctl cluster upgrade",
-                Level::new(self.level)
+            advice!(
+                "{feature} needs protocol level {level}, but the cluster is at level {present}. \
+                 Install this version on every machine, then run: {}",
+                Step::upgrade_cluster()
             ),
         ))
     }
@@ -109,7 +111,7 @@ mod tests {
         };
         let refusal = at(6).require_level(Level::SEVEN, "--example").unwrap_err();
         assert!(refusal.text.starts_with("--example needs protocol level 7"));
-        assert!(refusal.text.ends_with("qctl cluster upgrade"));
+        assert_eq!(refusal.steps(), [super::Step::upgrade_cluster()]);
         assert_eq!(at(7).require_level(Level::SEVEN, "--example"), Ok(()));
     }
 }

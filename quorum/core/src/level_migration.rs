@@ -14,6 +14,7 @@ use crate::data_disks::{asks_for_format, mark_mounted};
 use crate::database::{Database, Effect};
 use crate::level::{FINGERPRINT_PREFIX, Level};
 use crate::views::{Edit, Group, Views, key};
+use quorum_advice::Step;
 
 /// The first level that records the first mount of a file system.
 const LEVEL_WITH_MOUNTS: Level = Level::new(5);
@@ -21,9 +22,15 @@ const LEVEL_WITH_MOUNTS: Level = Level::new(5);
 /// Maximum number of file systems in one record, which is then far below the limit of its size.
 const MOUNTS_PER_RECORD: usize = 256;
 
-/// What an operator does about a cluster that still runs below [`Level::OLDEST`].
-pub const NEXT_STEP: &str = "install qctl 0.1.6 on every machine and run: qctl cluster upgrade \
-                             --yes. Or stop all nodes, and install this version everywhere";
+/// Returns what an operator does about a cluster that still runs below [`Level::OLDEST`].
+#[must_use]
+pub fn next_step() -> String {
+    format!(
+        "install version 0.1.6 on every machine and run: {}. Or stop all nodes, and install this \
+         version everywhere",
+        Step::upgrade_cluster_confirmed()
+    )
+}
 
 impl Views {
     /// Returns whether this is the database of a cluster below [`Level::OLDEST`].

@@ -56,6 +56,7 @@ pub mod views;
 pub mod watchdog;
 pub mod wire;
 
+pub use quorum_advice::{Advice, Step, advice};
 #[doc(inline)]
 pub use quorum_protocol::{Instant, Machine, arbitration, times};
 pub use shared::SharedMap;

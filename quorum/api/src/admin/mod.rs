@@ -23,6 +23,7 @@ mod typed;
 pub use client::{AdminClient, AdminError, Lines, Reading};
 pub use typed::{check_name, possible_name};
 
+use quorum_core::Advice;
 use quorum_core::coordination::Failure;
 use quorum_core::database::{Refusal, RefusalKind};
 use schemars::JsonSchema;
@@ -55,6 +56,10 @@ pub struct Problem {
     pub message: String,
     /// What to do next.
     pub next: String,
+    /// The command lines that `message` and `next` advise, where the service knows them as such.
+    /// They may be alternatives. A word in capitals is a placeholder.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub commands: Vec<String>,
     /// Present if the request would be carried out with `"yes": true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consent: Option<Box<Consent>>,
@@ -95,12 +100,15 @@ pub enum Outcome {
 impl Problem {
     /// Creates a problem for a request that changed nothing.
     #[must_use]
-    pub fn new(code: u8, message: impl Into<String>, next: impl Into<String>) -> Self {
+    pub fn new(code: u8, message: impl Into<Advice>, next: impl Into<Advice>) -> Self {
+        let (message, next) = (message.into(), next.into());
+        let steps = message.steps.iter().chain(&next.steps);
         Self {
             code,
             outcome: Outcome::None,
-            message: message.into(),
-            next: next.into(),
+            commands: steps.map(ToString::to_string).collect(),
+            message: message.text,
+            next: next.text,
             consent: None,
         }
     }
@@ -127,7 +135,7 @@ impl Problem {
 impl From<Refusal> for Problem {
     fn from(refusal: Refusal) -> Self {
         let (message, kind) = (refusal.to_string(), refusal.kind());
-        let mut problem = Self::new(refusal.code, refusal.text, "");
+        let mut problem = Self::new(refusal.code, refusal.into_advice(), "");
         if kind == RefusalKind::NeedsConsent {
             problem = problem.needing_consent();
         }

@@ -4,6 +4,7 @@ use super::code;
 use super::validator::{Validated, Validator, refuse};
 use crate::level::Level;
 use crate::views::Views;
+use quorum_advice::{Step, advice};
 
 impl Validator<'_> {
     pub(super) fn check_disk_access(&self, after: &Views) -> Validated<()> {
@@ -24,12 +25,15 @@ impl Validator<'_> {
                 continue;
             }
             let text = if after.nodes.values().all(|one| !one.has_disk || one.evicted) {
-                format!(
-                    "{name} is the last node with the quorum disk. First run: qctl node set OTHER \
-                     disk=yes"
+                advice!(
+                    "{name} is the last node with the quorum disk. First run: {}",
+                    Step::set_node("OTHER", "disk=yes")
                 )
             } else if *name == self.seen.owner {
-                format!("{name} owns the quorum disk. To hand it over: qctl node pause {name}")
+                advice!(
+                    "{name} owns the quorum disk. To hand it over: {}",
+                    Step::pause_node(name)
+                )
             } else {
                 continue;
             };

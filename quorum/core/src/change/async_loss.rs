@@ -7,6 +7,7 @@ use super::{Verb, code};
 use crate::copies::unaccepted_async_loss;
 use crate::database::Refusal;
 use crate::views::Views;
+use quorum_advice::{Step, advice};
 
 pub(super) fn check_change<'a>(
     verb: &Verb,
@@ -23,13 +24,14 @@ pub(super) fn check_change<'a>(
             && old.is_none_or(|old| unaccepted_async_loss(after, old).is_none())
         {
             let next = match old {
-                Some(_) => format!("run: qctl group set {name} accept_async_loss=yes"),
-                None => "add --accept-async-loss, or the setting accept_async_loss".to_owned(),
+                Some(_) => advice!("run: {}", Step::set_group(name, "accept_async_loss=yes")),
+                None => "add --accept-async-loss, or the setting accept_async_loss".into(),
             };
-            let text = format!(
+            let text = advice!(
                 "a failover of {name}.{} would lose the writes that its standbys have not yet \
-                 received. To accept that, {next}",
-                resource.name
+                 received. To accept that, {}",
+                resource.name,
+                next
             );
             return Err(refuse(code::REFUSED, text));
         }

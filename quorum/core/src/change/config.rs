@@ -4,6 +4,7 @@ use super::code;
 use super::validator::{Validated, Validator, refuse};
 use crate::database::{Database, Key, Refusal, Value};
 use crate::views::{Field, FieldWriter, form_of};
+use quorum_advice::{Step, advice};
 
 impl Validator<'_> {
     pub(super) fn set_config(&self, entries: &[(String, Value)]) -> Validated {
@@ -68,16 +69,25 @@ impl Validator<'_> {
     /// Returns the key's field if operators may set it and its object exists.
     fn settable_field(&self, key: &Key) -> Validated<Field> {
         let Some(field) = form_of(key.as_str()) else {
-            let text = format!(
-                "unknown key {key}. qctl config list shows the existing keys; application keys belong \
-                 under apps/"
+            let text = advice!(
+                "unknown key {key}. {} shows the existing keys; application keys belong under \
+                 apps/",
+                Step::list_config()
             );
             return Err(refuse(code::NO_SUCH, text));
         };
         if field.by != FieldWriter::People {
-            let object = key.names().next().unwrap_or_default().trim_end_matches('s');
-            let text = format!(
-                "{key} cannot be set directly. Use a command to change it: qctl {object} --help"
+            let help = match key.names().next() {
+                Some("cluster") => Step::cluster_help(),
+                Some("groups") => Step::group_help(),
+                Some("networks") => Step::network_help(),
+                Some("nodes") => Step::node_help(),
+                Some("witnesses") => Step::witness_help(),
+                _ => Step::help(),
+            };
+            let text = advice!(
+                "{key} cannot be set directly. Use a command to change it: {}",
+                help
             );
             return Err(refuse(code::REFUSED, text));
         }

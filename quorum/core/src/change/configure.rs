@@ -10,6 +10,7 @@ use crate::database::{Database, Effect, Key, Value};
 use crate::views::{FieldWriter, form_of};
 use crate::wire;
 use minicbor::{Decode, Encode};
+use quorum_advice::{Step, advice};
 use std::collections::BTreeSet;
 
 /// The changes to one object's configuration.
@@ -106,8 +107,9 @@ impl Validator<'_> {
             }
             if digest(self.database, &revision.object) != revision.seen {
                 let object = &revision.object;
-                let text = format!(
-                    "{object} has changed since the plan was made. Run qctl config apply again for a new plan"
+                let text = advice!(
+                    "{object} has changed since the plan was made. Run {} again for a new plan",
+                    Step::apply_config()
                 );
                 return Err(refuse(code::REFUSED, text));
             }

@@ -9,6 +9,7 @@ use crate::database::{Effect, Refusal};
 use crate::kinds::TypeFacts;
 use crate::level::Level;
 use crate::views::{Copies, Edit, Failure, Group, Object, Quorum, Replication, Resource, Views};
+use quorum_advice::{Advice, Step, advice};
 use std::collections::BTreeSet;
 
 /// The parameters that say where a copy is stored. If they changed, the record of current copies
@@ -70,7 +71,7 @@ impl Validator<'_> {
         at_ms: u64,
     ) -> Validated {
         let group = self.group_with_copy_on(name, node)?;
-        let refused = |text: String| Err(refuse(code::REFUSED, text));
+        let refused = |text: Advice| Err(refuse(code::REFUSED, text));
         let record = group.copies.as_ref();
         let is_doubted =
             record.is_some_and(|record| record.predates_log_recovery(&self.views().cluster));
@@ -80,9 +81,11 @@ impl Validator<'_> {
             if on == node {
                 return self.start_group(name);
             }
-            return refused(format!(
-                "{name} is on {on}, which has a current copy. To move it: qctl group move {name} {node}. \
-                 To discard that copy, first run: qctl group stop {name}"
+            return refused(advice!(
+                "{name} is on {on}, which has a current copy. To move it: {}. To discard that \
+                 copy, first run: {}",
+                Step::move_group_to(name, node),
+                Step::stop_group(name)
             ));
         }
         let effects = self.start_group(name)?;
@@ -106,11 +109,12 @@ impl Validator<'_> {
         at_ms: u64,
     ) -> Validated {
         let group = self.group_with_copy_on(name, node)?;
-        let refused = |text: String| Err(refuse(code::REFUSED, text));
+        let refused = |text: Advice| Err(refuse(code::REFUSED, text));
         if group.assignment.is_some() && group.failed.is_none() {
-            return refused(format!(
-                "{name} must be stopped for a restore. Run qctl group stop {name}, then put the backup \
-                 in place on {node}"
+            return refused(advice!(
+                "{name} must be stopped for a restore. Run {}, then put the backup in place on \
+                 {node}",
+                Step::stop_group(name)
             ));
         }
         let effects = self.start_group(name)?;
@@ -118,8 +122,9 @@ impl Validator<'_> {
             let nodes = self.views().nodes.keys();
             let others = nodes.filter(|other| *other != node && group.has_copy_on(other));
             return Err(Refusal::unconfirmed(format!(
-                "{name} would start from the data that is now on {node}, and the copies on {} would be \
-                 overwritten with it. Any writes missing from this data would be permanently lost",
+                "{name} would start from the data that is now on {node}, and the copies on {} \
+                 would be overwritten with it. Any writes missing from this data would be \
+                 permanently lost",
                 format_name_list(others)
             )));
         }
@@ -136,31 +141,32 @@ impl Validator<'_> {
         at_ms: u64,
     ) -> Validated {
         let group = self.group_with_copy_on(name, node)?;
-        let refused = |text: String| Err(refuse(code::REFUSED, text));
+        let refused = |text: Advice| Err(refuse(code::REFUSED, text));
         let record = group.copies.as_ref();
         if record.is_some_and(|record| record.current == [node]) {
-            return refused(format!(
+            return refused(advice!(
                 "{node} has the only current copy of {name}, which is never overwritten"
             ));
         }
         if group.node() == Some(node) {
-            return refused(format!(
-                "{node} has the primary of {name}. Move it first: qctl group move {name}"
+            return refused(advice!(
+                "{node} has the primary of {name}. Move it first: {}",
+                Step::move_group(name)
             ));
         }
         let runs = group.assignment.as_ref().filter(|one| !one.released);
         let runs = runs.filter(|one| self.seen.is_member(&one.node) && group.failed.is_none());
         let Some((primary, record)) = runs.map(|one| &one.node).zip(record) else {
-            return refused(format!(
-                "{name} is not running, so there is no primary to copy from. To start it: \
-                 qctl group start {name}"
+            return refused(advice!(
+                "{name} is not running, so there is no primary to copy from. To start it: {}",
+                Step::start_group(name)
             ));
         };
         if !yes {
             let left = record.current.iter().filter(|one| *one != node);
             return Err(Refusal::unconfirmed(format!(
-                "the copy of {name} on {node} would be discarded and rebuilt from {primary}. Until it has \
-                 caught up, the current copies are on: {}",
+                "the copy of {name} on {node} would be discarded and rebuilt from {primary}. \
+                 Until it has caught up, the current copies are on: {}",
                 format_name_list(left)
             )));
         }
@@ -181,12 +187,12 @@ impl Validator<'_> {
     fn group_with_copy_on(&self, name: &str, node: &str) -> Validated<&Group> {
         let group = self.changeable_group(name)?;
         self.node(node)?;
-        let refused = |text: String| Err(refuse(code::REFUSED, text));
+        let refused = |text: Advice| Err(refuse(code::REFUSED, text));
         if !group.has_copy_on(node) {
-            return refused(format!("{node} has no copy of the data of {name}"));
+            return refused(advice!("{node} has no copy of the data of {name}"));
         }
         if !self.seen.is_member(node) {
-            return refused(format!("{node} is offline: start it first"));
+            return refused(advice!("{node} is offline: start it first"));
         }
         Ok(group)
     }
@@ -300,7 +306,7 @@ impl Validator<'_> {
 
     /// Returns a sentence listing the groups that could not start by themselves without `node`,
     /// because every remaining standby may lack an acknowledged write, or an empty string.
-    pub(super) fn write_quorum_warning(&self, node: &str) -> String {
+    pub(super) fn write_quorum_warning(&self, node: &str) -> Advice {
         let loses_quorum = |record: &Copies| {
             let remaining = Vec::from_iter(record.current.iter().filter(|one| *one != node));
             let is_lost = |quorum: &Quorum| {
@@ -313,11 +319,12 @@ impl Validator<'_> {
         let groups = groups.filter(|group| group.copies.as_ref().is_some_and(loses_quorum));
         let groups = Vec::from_iter(groups.map(|group| &group.name));
         if groups.is_empty() {
-            return String::new();
+            return Advice::default();
         }
-        format!(
-            "The remaining copies may lack acknowledged writes, so you may have to choose one with \
-             qctl group start --from for: {}. ",
+        advice!(
+            "The remaining copies may lack acknowledged writes, so you may have to choose one \
+             with {} for: {}. ",
+            Step::start_group_from("GROUP", "NODE"),
             format_name_list(groups)
         )
     }
@@ -382,7 +389,7 @@ fn write_quorum(edit: &mut Edit<'_>, group: &Group, quorum: Option<&Quorum>) {
 /// Refuses standby settings that the group or the cluster cannot honour.
 fn check_modes(before: Option<&Group>, group: &Group, views: &Views) -> Validated<()> {
     let (name, modes) = (&group.name, &group.replication);
-    let refused = |text: String| Err(refuse(code::REFUSED, text));
+    let refused = |text: Advice| Err(refuse(code::REFUSED, text));
     if group.discards_unlogged || group.discards_slots {
         let settings = "discard_unlogged or discard_slots";
         views.cluster.require_level(Level::SEVEN, settings)?;
@@ -393,7 +400,7 @@ fn check_modes(before: Option<&Group>, group: &Group, views: &Views) -> Validate
     {
         let found = views.groups.get(leader).filter(|_| leader != name);
         if found.is_none_or(|one| one.replicated().next().is_none()) {
-            return refused(format!(
+            return refused(advice!(
                 "standby_of must name another replicated group, not {leader}"
             ));
         }
@@ -409,13 +416,13 @@ fn check_modes(before: Option<&Group>, group: &Group, views: &Views) -> Validate
         .map(|one| TypeFacts::of(&one.kind))
         .collect();
     if !matches!(kinds[..], [only] if only.has_replication_modes()) {
-        return refused(format!(
+        return refused(advice!(
             "cannot set `strict`, `acks` or `async` on {name}: these settings require a group whose only replicated resource is of type `postgresql`"
         ));
     }
     let is_kept = |node: &&String| views.nodes.contains_key(*node) && group.has_copy_on(node);
     if let Some(node) = modes.asynchronous.iter().find(|node| !is_kept(node)) {
-        return refused(format!(
+        return refused(advice!(
             "the `async` setting lists {node}, which has no copy of {name}"
         ));
     }
@@ -423,7 +430,7 @@ fn check_modes(before: Option<&Group>, group: &Group, views: &Views) -> Validate
     let awaited = nodes.filter(|node| !modes.is_asynchronous(node)).count();
     let needed = 1 + modes.acks.unwrap_or(usize::from(modes.is_strict));
     if awaited < needed {
-        return refused(format!(
+        return refused(advice!(
             "{name} would need {needed} nodes with synchronous copies, but has {awaited}"
         ));
     }
@@ -460,15 +467,15 @@ fn data_loss_text(group: &Group, node: &str, is_doubted: bool, at_ms: u64) -> St
     )
 }
 
-fn check_group_change(before: Option<&Group>, after: &Group) -> Result<(), String> {
+fn check_group_change(before: Option<&Group>, after: &Group) -> Result<(), Advice> {
     let name = &after.name;
     let is_mirrored = after
         .replicated()
         .any(|one| TypeFacts::of(&one.kind).is_mirrored());
     if is_mirrored && (!(1..=2).contains(&after.only.len()) || after.is_restricted_by_label()) {
-        return Err(format!(
-            "{name} must specify the two nodes of its mirror: use --only a,b, or \
-             qctl group set {name} only=a,b"
+        return Err(advice!(
+            "{name} must specify the two nodes of its mirror: use --only a,b, or {}",
+            Step::set_group(name, "only=a,b")
         ));
     }
     let Some((before, record)) = before.zip(after.copies.as_ref()) else {
@@ -481,7 +488,7 @@ fn check_group_change(before: Option<&Group>, after: &Group) -> Result<(), Strin
     for new in after.replicated() {
         let old = before.resources.get(&new.name);
         if !old.is_some_and(|old| is_same(old, new)) {
-            return Err(format!(
+            return Err(advice!(
                 "the data of {name}.{} would not match the copies recorded for {name}. Create another \
                  group for it",
                 new.name
@@ -490,7 +497,7 @@ fn check_group_change(before: Option<&Group>, after: &Group) -> Result<(), Strin
     }
     let keeps_one = record.current.iter().any(|node| after.has_copy_on(node));
     if before.only != after.only && !record.current.is_empty() && !keeps_one {
-        return Err(format!(
+        return Err(advice!(
             "{name} would have no node with a current copy. Keep one of: {}",
             format_name_list(&record.current)
         ));

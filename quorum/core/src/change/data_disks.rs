@@ -7,6 +7,7 @@ use crate::database::{Effect, Refusal};
 use crate::level::Level;
 use crate::views::{Node, Views, key};
 use crate::wire;
+use quorum_advice::{Step, advice};
 
 impl Update {
     /// Returns the verb that requests this change.
@@ -59,8 +60,10 @@ impl Validator<'_> {
     pub(super) fn forget_disk(&self, name: &str, wwid: &str, yes: bool) -> Validated {
         let (views, group) = (self.views(), self.group(name)?);
         let Some(record) = records_of(views, name).find(|one| one.disk.wwid == wwid) else {
-            let text =
-                format!("{name} has no disk {wwid}; qctl status names the disks that it lacks");
+            let text = advice!(
+                "{name} has no disk {wwid}; {} names the disks that it lacks",
+                Step::status()
+            );
             return Err(refuse(code::NO_SUCH, text));
         };
         let is_in_use = |node: &&Node| {
@@ -76,8 +79,8 @@ impl Validator<'_> {
         }
         if !yes {
             let text = format!(
-                "{name} would start without {wwid}, and lose any data that only this disk has. The \
-                 disk must be wiped before a node sees it again"
+                "{name} would start without {wwid}, and lose any data that only this disk has. \
+                 The disk must be wiped before a node sees it again"
             );
             return Err(Refusal::unconfirmed(text));
         }

@@ -5,6 +5,7 @@ use super::validator::{Validated, Validator, format_name_list, refuse};
 use super::{Verb, code};
 use crate::database::{Effect, Refusal};
 use crate::views::{Group, Instances, Views};
+use quorum_advice::{Advice, Step, advice};
 use std::collections::BTreeSet;
 
 /// Returns what is wrong with the group's requirements and priority.
@@ -57,7 +58,7 @@ impl Validator<'_> {
         problem.map_or(Ok(()), |text| Err(refuse(code::REFUSED, text)))
     }
 
-    fn stop_problem(&self, name: &str) -> Option<String> {
+    fn stop_problem(&self, name: &str) -> Option<Advice> {
         let views = self.views();
         let group = views.configured_group(name).filter(|group| group.wanted)?;
         let mut siblings = group
@@ -71,22 +72,25 @@ impl Validator<'_> {
         let dependents = self.wanted_dependents(whole);
         (!dependents.is_empty()).then(|| {
             let names = format_name_list(&dependents);
-            format!("{name} is needed by {names}. To stop them all: qctl group stop {whole} --all")
-        })
-    }
-
-    fn delete_problem(&self, name: &str) -> Option<String> {
-        let dependents = self.wanted_dependents(name);
-        (!dependents.is_empty()).then(|| {
-            format!(
-                "{name} is needed by {}. First remove it from their settings, or stop them all: \
-                 qctl group stop {name} --all",
-                format_name_list(&dependents)
+            advice!(
+                "{name} is needed by {names}. To stop them all: {}",
+                Step::stop_with_dependents(whole)
             )
         })
     }
 
-    fn restart_problem(&self, name: &str) -> Option<String> {
+    fn delete_problem(&self, name: &str) -> Option<Advice> {
+        let dependents = self.wanted_dependents(name);
+        (!dependents.is_empty()).then(|| {
+            advice!(
+                "{name} is needed by {}. First remove it from their settings, or stop them all: {}",
+                format_name_list(&dependents),
+                Step::stop_with_dependents(name)
+            )
+        })
+    }
+
+    fn restart_problem(&self, name: &str) -> Option<Advice> {
         let views = self.views();
         let group = views.configured_group(name).filter(|group| group.wanted)?;
         let nodes = views.nodes.values();
@@ -97,14 +101,16 @@ impl Validator<'_> {
             && views.is_assigned(name)
             && nodes.all(|node| group.fencing_wait_on(views, node).is_err())
         {
-            return Some(format!(
+            return Some(advice!(
                 "{name} could not start again, because none of its nodes can provide \
-                 proof={method}: qctl why {name}"
+                 proof={method}: {}",
+                Step::why(name)
             ));
         }
         let down = views.down_requirement(group, |node| self.seen.is_member(node))?;
-        Some(format!(
-            "{name} could not start again, because it needs {down}, which is down: qctl why {down}"
+        Some(advice!(
+            "{name} could not start again, because it needs {down}, which is down: {}",
+            Step::why(down)
         ))
     }
 
@@ -119,7 +125,10 @@ impl Validator<'_> {
 
     pub(super) fn stop_with_dependents(&self, name: &str) -> Validated {
         if let Some(parent) = self.group(name)?.parent() {
-            let text = format!("--all applies to a whole group: qctl group stop {parent} --all");
+            let text = advice!(
+                "--all applies to a whole group: {}",
+                Step::stop_with_dependents(parent)
+            );
             return Err(refuse(code::USAGE, text));
         }
         let (mut open, mut visited) = (vec![name], BTreeSet::new());

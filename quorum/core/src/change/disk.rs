@@ -13,6 +13,7 @@ use super::validator::{Validated, Validator, format_name_list, refuse};
 use crate::database::{Effect, Transaction, TransactionPayload};
 use crate::ids::Position;
 use crate::views::{DISK_KEYS, DISK_SINCE_KEYS, DiskPlace, Edit, NEXT_DISK_KEYS, Subset, key};
+use quorum_advice::{Step, advice};
 
 impl Validator<'_> {
     pub(super) fn request_disk_move(&self, disk: &DiskPlace) -> Validated {
@@ -25,8 +26,11 @@ impl Validator<'_> {
             return Ok(self.cancel_disk_move());
         }
         if cluster.mode.as_deref() == Some("scsi2") {
-            let text = "in SCSI-2 mode only the owner can read the disk, so an offline node could not find the \
-                new disk later. Stop every node, then run: qctl cluster recover --disk";
+            let text = advice!(
+                "in SCSI-2 mode only the owner can read the disk, so an offline node could not \
+                 find the new disk later. Stop every node, then run: {}",
+                Step::recover_cluster_on("NEW")
+            );
             return Err(refuse(code::REFUSED, text));
         }
         self.check_no_groups_on_quorum_disk()?;

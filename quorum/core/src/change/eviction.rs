@@ -8,6 +8,7 @@ use super::validator::{Validated, Validator, format_name_list, refuse};
 use super::{Verb, code};
 use crate::database::{Effect, Key, Refusal, Value};
 use crate::views::{Edit, FieldWriter, Group, Instances, ReferenceTarget, form_of, key};
+use quorum_advice::{Advice, Step, advice};
 
 /// Returns the group's setting `only`, if an eviction has left it a single node and no operator has
 /// confirmed that.
@@ -32,8 +33,9 @@ impl Validator<'_> {
             return Ok(Vec::new());
         }
         if name == self.seen.owner {
-            let text = format!(
-                "{name} owns the quorum disk. Run qctl node leave {name} first, then evict it from another node"
+            let text = advice!(
+                "{name} owns the quorum disk. Run {} first, then evict it from another node",
+                Step::leave_cluster(name)
             );
             return Err(refuse(code::REFUSED, text));
         }
@@ -51,13 +53,17 @@ impl Validator<'_> {
             .filter(|one| one.bound_node().is_none());
         let assigned = format_name_list(movable.map(|group| &group.name));
         let settings = self.settings_warning(name, &effects, &narrowed);
-        let copies = self.last_copies_on(name) + &self.write_quorum_warning(name);
+        let (copies, quorum) = (self.last_copies_on(name), self.write_quorum_warning(name));
         let power = self.power_off_warning(name);
-        let text = format!(
+        let mut risk = advice!(
             "{name} would need a new invitation to rejoin. Groups that would start elsewhere: \
-             {assigned}. {settings}{copies}{power}"
+             {assigned}. {}{copies}{}{power}",
+            settings,
+            quorum
         );
-        Err(Refusal::unconfirmed(text.trim_end_matches(['.', ' '])))
+        risk.text
+            .truncate(risk.text.trim_end_matches(['.', ' ']).len());
+        Err(Refusal::unconfirmed(risk))
     }
 
     /// Removes the node from every list of nodes, and returns the groups that this narrows.
@@ -70,8 +76,9 @@ impl Validator<'_> {
         for group in naming.filter(|group| group.parent().is_none()) {
             if group.only == [name] {
                 let group = &group.name;
-                let text = format!(
-                    "{group} can run only on {name}. First run: qctl group set {group} only=OTHERS"
+                let text = advice!(
+                    "{group} can run only on {name}. First run: {}",
+                    Step::set_group(group, "only=OTHERS")
                 );
                 return Err(refuse(code::REFUSED, text));
             }
@@ -96,7 +103,7 @@ impl Validator<'_> {
     }
 
     /// Describes the settings that `effects` change, and the failover that the eviction ends.
-    fn settings_warning(&self, name: &str, effects: &[Effect], narrowed: &[String]) -> String {
+    fn settings_warning(&self, name: &str, effects: &[Effect], narrowed: &[String]) -> Advice {
         let changes = Vec::from_iter(effects.iter().filter_map(|one| self.describe_setting(one)));
         let mut text = String::new();
         if !changes.is_empty() {
@@ -115,13 +122,14 @@ impl Validator<'_> {
         } else if remaining.count() == 2 {
             text += "Only one node would remain, so nothing could fail over. ";
         }
-        if !text.is_empty() {
-            text += &format!(
-                "To replace {name} instead, which keeps all settings: qctl cluster invite \
-                 --replaces {name}. "
-            );
+        if text.is_empty() {
+            return Advice::default();
         }
-        text
+        let replace = Step::invite_replacement(name);
+        advice!(
+            "{text}To replace {name} instead, which keeps all settings: {}. ",
+            replace
+        )
     }
 
     /// Describes an effect on a setting of a group or type, and returns `None` for any other.

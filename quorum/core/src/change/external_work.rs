@@ -7,6 +7,7 @@ use super::{Verb, code};
 use crate::database::Refusal;
 use crate::kinds::TypeFacts;
 use crate::views::{Group, Resource, Views};
+use quorum_advice::{Step, advice};
 
 impl Verb {
     /// Returns whether a resource that appears with this change is new, as opposed to renamed or
@@ -69,9 +70,9 @@ fn check_assignment(group: &Group, resource: &Resource) -> Result<(), Refusal> {
     let (group, resource) = (&group.name, &resource.name);
     Err(Refusal::new(
         code::REFUSED,
-        format!(
-            "{group} was started without the fencing that {resource} needs. First run: qctl group \
-             stop {group}"
+        advice!(
+            "{group} was started without the fencing that {resource} needs. First run: {}",
+            Step::stop_group(group)
         ),
     ))
 }

@@ -3,6 +3,7 @@
 use super::code;
 use super::validator::{Validated, Validator, refuse};
 use crate::placement::pending_fencing;
+use quorum_advice::{Step, advice};
 
 impl Validator<'_> {
     /// Refuses to replace a lost node that may still write. The new machine would inherit the
@@ -10,10 +11,11 @@ impl Validator<'_> {
     pub(super) fn check_fenced(&self, node: &str) -> Validated<()> {
         for group in self.groups_on(node) {
             if let Some(wait) = pending_fencing(self.views(), self.seen, group) {
-                let text = format!(
+                let text = advice!(
                     "{} is waiting for {wait}. If the old {node} is off, confirm that and try \
-                     again: qctl node fence {node} --confirm --yes",
-                    group.name
+                     again: {}",
+                    group.name,
+                    Step::declare_off_confirmed(node)
                 );
                 return Err(refuse(code::REFUSED, text));
             }

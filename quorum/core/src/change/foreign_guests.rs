@@ -9,6 +9,7 @@ use crate::foreign_guests::{Record, Sighting, Update, describe_missing, missing_
 use crate::placement::State;
 use crate::views::Group;
 use crate::wire;
+use quorum_advice::{Advice, Step, advice};
 
 impl Update {
     /// Returns the verb that requests this change.
@@ -43,16 +44,17 @@ impl Validator<'_> {
             return others;
         };
         if self.seen.is_member(node) {
-            let text = format!(
+            let text = advice!(
                 "{node} is online and reports a guest of {name}: shut it down with virsh, or run \
-                 qctl group adopt {name}"
+                 {}",
+                Step::adopt_guest(name)
             );
             return others.map_err(|_| refuse(code::REFUSED, text));
         }
         if !yes {
             let text = format!(
-                "if the guest that was started by hand still runs on {node}, {name} will run twice \
-                 and lose data. Make sure that no part of {name} runs there"
+                "if the guest that was started by hand still runs on {node}, {name} will run \
+                 twice and lose data. Make sure that no part of {name} runs there"
             );
             return Err(Refusal::unconfirmed(text));
         }
@@ -83,15 +85,15 @@ impl Validator<'_> {
         let node = self.node_for_adoption(group).map_err(|why| {
             refuse(
                 code::REFUSED,
-                format!("cannot adopt a guest of {name}: {why}"),
+                advice!("cannot adopt a guest of {name}: {}", why),
             )
         })?;
         let mut images = group.sightings().flat_map(|one| &one.process.images);
         if let Some(image) = images.find(|one| !one.is_backup && !yes) {
             let (target, image) = (&image.target, &image.name);
             return Err(Refusal::unconfirmed(format!(
-                "cannot adopt a guest of {name}: its disk {target} is {image}, which the definition \
-                 does not name. Make sure that this image has the data to keep"
+                "cannot adopt a guest of {name}: its disk {target} is {image}, which the \
+                 definition does not name. Make sure that this image has the data to keep"
             )));
         }
         let mut record = Record::of(group);
@@ -108,31 +110,33 @@ impl Validator<'_> {
         Ok(effects)
     }
 
-    fn node_for_adoption<'g>(&'g self, group: &'g Group) -> Result<&'g str, String> {
+    fn node_for_adoption<'g>(&'g self, group: &'g Group) -> Result<&'g str, Advice> {
         let name = &group.name;
         let mut nodes = group.sightings().map(|one| one.name(self.views()));
         let Some(node) = nodes.next() else {
-            return Err(format!(
-                "no node reports one that was started by hand. See qctl why {name}"
+            return Err(advice!(
+                "no node reports one that was started by hand. See {}",
+                Step::why(name)
             ));
         };
         if let Some(other) = nodes.find(|other| *other != node) {
-            return Err(format!(
+            return Err(advice!(
                 "{node} and {other} both have one. Shut one down with virsh"
             ));
         }
         let standing = self.standing(group);
         if let State::Online(on) = &standing.state {
-            return Err(format!(
-                "the cluster's own guest is online on {on}. First: qctl group stop {name}"
+            return Err(advice!(
+                "the cluster's own guest is online on {on}. First: {}",
+                Step::stop_group(name)
             ));
         }
         if let Some((_, why)) = standing.obstacles.iter().find(|(one, _)| one == node) {
-            return Err(format!("{node} {why}. Fix that, then repeat the command"));
+            return Err(advice!("{node} {why}. Fix that, then repeat the command"));
         }
         for Sighting { process, .. } in group.sightings() {
             if let Some(why) = &process.objection {
-                return Err(format!("the guest on {node} {why}"));
+                return Err(advice!("the guest on {node} {why}"));
             }
         }
         Ok(node)
@@ -148,9 +152,9 @@ impl Validator<'_> {
             return Ok(());
         };
         let name = &group.name;
-        let text = format!(
-            "a guest of {name} may still run on {node}. If it does not: qctl group release {name} \
-             --node {node} --yes"
+        let text = advice!(
+            "a guest of {name} may still run on {node}. If it does not: {}",
+            Step::release_group_confirmed(name, node)
         );
         Err(refuse(code::REFUSED, text))
     }

@@ -5,6 +5,7 @@ use super::validator::{Validated, Validator, check_new_name, refuse};
 use crate::database::Value;
 use crate::history;
 use crate::views::key;
+use quorum_advice::{Advice, Step, advice};
 
 impl Validator<'_> {
     pub(super) fn rename_group(&self, old: &str, new: &str) -> Validated {
@@ -13,32 +14,35 @@ impl Validator<'_> {
         if old == new {
             return Ok(Vec::new());
         }
-        let refused = |text: String| Err(refuse(code::REFUSED, text));
+        let refused = |text: Advice| Err(refuse(code::REFUSED, text));
         if self
             .database
             .below(&format!("groups/{new}"))
             .next()
             .is_some()
         {
-            return refused(format!("group {new} already exists; choose another name"));
+            return refused(advice!("group {new} already exists; choose another name"));
         }
         // Each node stores the state of its data copy under the group's name. A rename would lose
         // that state, so an incomplete copy could be promoted.
         if group.replicated().next().is_some() {
-            return refused(format!(
+            return refused(advice!(
                 "cannot rename {old}, because each node records its replicated data under that \
-                 name. To label the group: qctl group set {old} description=TEXT"
+                 name. To label the group: {}",
+                Step::set_group(old, "description=TEXT")
             ));
         }
         if group.guests().next().is_some() {
-            return refused(format!(
+            return refused(advice!(
                 "cannot rename {old}, because its guest's default UUID and MAC addresses derive \
-                 from that name. To label the group: qctl group set {old} description=TEXT"
+                 from that name. To label the group: {}",
+                Step::set_group(old, "description=TEXT")
             ));
         }
         if group.wanted || self.views().is_assigned(old) {
-            return refused(format!(
-                "only a stopped group can be renamed: qctl group stop {old}"
+            return refused(advice!(
+                "only a stopped group can be renamed: {}",
+                Step::stop_group(old)
             ));
         }
         let mut edit = self.edit();

@@ -7,6 +7,7 @@ use super::validator::{
 use super::{NewResource, Setting, code};
 use crate::database::Refusal;
 use crate::views::{Group, ReferenceTarget, fields_of, key};
+use quorum_advice::{Step, advice};
 use std::collections::BTreeSet;
 
 /// The measurement that an operator can reset like a setting.
@@ -43,11 +44,15 @@ impl Validator<'_> {
         }
         let text = match suggest_set_command(group, resources) {
             Some(next) => {
-                format!("group {name} already exists. To change what it runs: {next}")
+                advice!(
+                    "group {name} already exists. To change what it runs: {}",
+                    next
+                )
             }
-            None => format!(
-                "group {name} already exists with different settings. Use qctl group show {name} or \
-                 qctl group set {name}"
+            None => advice!(
+                "group {name} already exists with different settings. Use {} or {}",
+                Step::show_group(name),
+                Step::set_group(name, "NAME=VALUE")
             ),
         };
         Err(refuse(code::REFUSED, text))
@@ -59,9 +64,10 @@ impl Validator<'_> {
         let is_learnt = |one: &Setting| one.name == LONGEST_START;
         let (learnt, settings): (Vec<_>, Vec<_>) = settings.iter().cloned().partition(is_learnt);
         if learnt.iter().any(|one| !one.value.is_empty()) {
-            let text = format!(
-                "the cluster measures {LONGEST_START}. To reset it: qctl group set {name} \
-                 {LONGEST_START}=. To set a limit: qctl resource set {name}.RESOURCE start_s=SECONDS"
+            let text = advice!(
+                "the cluster measures {LONGEST_START}. To reset it: {}. To set a limit: {}",
+                Step::set_group(name, format!("{LONGEST_START}=")),
+                Step::set_resource(name, "RESOURCE", "start_s=SECONDS")
             );
             return Err(refuse(code::USAGE, text));
         }
@@ -163,7 +169,7 @@ impl Validator<'_> {
 
 /// Returns the command that would update an existing resource, if `resources` gives one of its
 /// parameters a different value.
-fn suggest_set_command(group: &Group, resources: &[NewResource]) -> Option<String> {
+fn suggest_set_command(group: &Group, resources: &[NewResource]) -> Option<Step> {
     resources.iter().find_map(|new| {
         let old = group.resources.get(&new.name)?;
         let differs = |setting: &&Setting| {
@@ -171,11 +177,10 @@ fn suggest_set_command(group: &Group, resources: &[NewResource]) -> Option<Strin
             old.is_some_and(|old| *old != setting.value)
         };
         let Setting { name, value } = new.settings.iter().find(differs)?;
-        // Escape for the shell.
-        let value = value.replace('\'', r"'\''");
-        let (group, resource) = (&group.name, &new.name);
-        Some(format!(
-            "qctl resource set {group}.{resource} {name}='{value}'"
+        Some(Step::set_resource(
+            &group.name,
+            &new.name,
+            format!("{name}={value}"),
         ))
     })
 }

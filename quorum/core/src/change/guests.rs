@@ -8,6 +8,7 @@ use crate::guest::NETWORK;
 use crate::kinds::TypeFacts;
 use crate::migration::Stage;
 use crate::views::{Edit, Group, Views, key};
+use quorum_advice::{Step, advice};
 
 impl Validator<'_> {
     /// Moves the group to another node. A guest that may be running is not stopped, because the
@@ -46,9 +47,9 @@ impl Validator<'_> {
             }
         } else if to.is_some_and(|to| to != heads_for) {
             group.migration_copy_node()?;
-            let text = format!(
-                "{name} is migrating to {heads_for}: wait for the migration, or cancel it with \
-                 qctl group move {name} {from}"
+            let text = advice!(
+                "{name} is migrating to {heads_for}: wait for the migration, or cancel it with {}",
+                Step::move_group_to(name, from)
             );
             return Some(Err(refuse(code::REFUSED, text)));
         }
@@ -65,9 +66,10 @@ impl Validator<'_> {
             return Ok(());
         };
         let (name, leader) = (&group.name, &leader.name);
-        let text = format!(
-            "{name} stays with {leader}. To move both: qctl group move {leader} {to}; to separate \
-             them: qctl group set {name} with="
+        let text = advice!(
+            "{name} stays with {leader}. To move both: {}; to separate them: {}",
+            Step::move_group_to(leader, to),
+            Step::set_group(name, "with=")
         );
         Err(refuse(code::REFUSED, text))
     }

@@ -10,6 +10,7 @@ use crate::views::{
     Edit, FieldWriter, Group, Instances, NAME_BYTES_MAX, Resource, Views, copied_values, fields_of,
     instance_name, key, split_instance_name,
 };
+use quorum_advice::{Step, advice};
 use std::collections::BTreeSet;
 
 /// An upper bound on the encoded size of `groups/PARENT@KEY/resources/` in an effect.
@@ -40,8 +41,10 @@ impl Validator<'_> {
         let name = &group.name;
         if let Some(parent) = group.parent() {
             let setting = group.bound_node().map_or("instances=N", |_| "only=NODES");
-            let text = format!(
-                "{name} is an instance. Use qctl group stop {name}, or qctl group set {parent} {setting}"
+            let text = advice!(
+                "{name} is an instance. Use {}, or {}",
+                Step::stop_group(name),
+                Step::set_group(parent, setting)
             );
             return Err(refuse(code::REFUSED, text));
         }
@@ -53,11 +56,15 @@ impl Validator<'_> {
     pub(super) fn check_movable(&self, group: &Group) -> Validated<()> {
         let name = group.configured_name();
         let text = match group.instances {
-            Some(Instances::All) => format!(
-                "{name} runs on every node and does not move. To stop it on one: qctl group stop {name}@NODE"
+            Some(Instances::All) => advice!(
+                "{name} runs on every node and does not move. To stop it on one: {}",
+                Step::stop_group(format!("{name}@NODE"))
             ),
             Some(Instances::Count(_)) if group.is_parent() => {
-                format!("{name} has instances. To move one: qctl group move {name}@1")
+                advice!(
+                    "{name} has instances. To move one: {}",
+                    Step::move_group(format!("{name}@1"))
+                )
             }
             Some(Instances::Count(_)) | None => return Ok(()),
         };
@@ -67,23 +74,19 @@ impl Validator<'_> {
     /// Refuses `start` or `unhold` of an instance while its parent is stopped or held.
     pub(super) fn check_parent_allows(&self, verb: &Verb) -> Validated<()> {
         let parent_of = |name| self.views().parents.get(split_instance_name(name)?.0);
-        let (parent, state, command) = if let Verb::StartGroup { group } = verb {
-            (
-                parent_of(group).filter(|one| !one.wanted),
-                "stopped",
-                "start",
-            )
-        } else if let Verb::UnholdGroup { group } = verb {
-            let is_held =
-                |one: &&Group| self.database.get(group_key(one, "hold").as_str()).is_some();
-            (parent_of(group).filter(is_held), "held", "unhold")
+        let is_held = |one: &&Group| self.database.get(group_key(one, "hold").as_str()).is_some();
+        let text = if let Verb::StartGroup { group } = verb
+            && let Some(Group { name, .. }) = parent_of(group).filter(|one| !one.wanted)
+        {
+            advice!("all of {name} is stopped: {}", Step::start_group(name))
+        } else if let Verb::UnholdGroup { group } = verb
+            && let Some(Group { name, .. }) = parent_of(group).filter(is_held)
+        {
+            advice!("all of {name} is held: {}", Step::unhold_group(name))
         } else {
             return Ok(());
         };
-        parent.map_or(Ok(()), |Group { name, .. }| {
-            let text = format!("all of {name} is {state}: qctl group {command} {name}");
-            Err(refuse(code::REFUSED, text))
-        })
+        Err(refuse(code::REFUSED, text))
     }
 
     /// Returns the effects of `edit`, followed by those of `verb` for each instance of the group.
@@ -176,8 +179,10 @@ impl Validator<'_> {
         }
         let name = &old.name;
         if self.views().is_assigned(name) {
-            let text = format!(
-                "while {name} runs, instances can only change from one number to another. First run: qctl group stop {name}"
+            let text = advice!(
+                "while {name} runs, instances can only change from one number to another. First \
+                 run: {}",
+                Step::stop_group(name)
             );
             return Err(refuse(code::REFUSED, text));
         }

@@ -12,7 +12,7 @@ impl Validator<'_> {
         }
         if level > Level::NEWEST {
             let text = format!(
-                "the owner's qctl supports protocol levels only up to {}. Upgrade it first",
+                "the owner's version supports protocol levels only up to {}. Upgrade it first",
                 Level::NEWEST
             );
             return Err(refuse(code::REFUSED, text));

@@ -5,6 +5,7 @@ use super::validator::{Validated, Validator, refuse};
 use crate::database::Database;
 use crate::placement::is_sent_away;
 use crate::views::Group;
+use quorum_advice::advice;
 use std::collections::BTreeSet;
 
 impl Validator<'_> {
@@ -31,7 +32,7 @@ impl Validator<'_> {
                 && !is_sent_away(self.database, self.seen, old)
             {
                 let node = new.latest_node().unwrap_or_default();
-                let text = format!("{name} could no longer run on {node}, and {why}");
+                let text = advice!("{name} could no longer run on {node}, and {}", why);
                 return Err(refuse(code::REFUSED, text));
             }
         }

@@ -5,6 +5,7 @@ use super::validator::{Validated, Validator, format_name_list, refuse};
 use crate::database::Refusal;
 use crate::placement::{Obstacle, reserve_for_moves};
 use crate::views::{Edit, Group, Subset, key};
+use quorum_advice::{Step, advice};
 
 impl Validator<'_> {
     pub(super) fn start_group(&self, name: &str) -> Validated {
@@ -103,17 +104,18 @@ impl Validator<'_> {
             Some(obstacle) => {
                 let why = describe(obstacle);
                 let room = reserve_for_moves(self.database, self.seen, vec![group], Some(to));
-                let advice = if room.is_empty() {
-                    format!(
+                let remedy = if room.is_empty() {
+                    advice!(
                         "Nodes that can take it: {}",
                         format_name_list(&standing.choices)
                     )
                 } else {
-                    format!(
-                        "To stop groups with a lower priority: qctl group move {name} {to} --displace"
+                    advice!(
+                        "To stop groups with a lower priority: {}",
+                        Step::move_displacing(name, to)
                     )
                 };
-                let text = format!("cannot move {name} to {to}: {why}. {advice}");
+                let text = advice!("cannot move {name} to {to}: {why}. {}", remedy);
                 return Err(refuse(code::REFUSED, text));
             }
             None => {}
@@ -133,8 +135,9 @@ impl Validator<'_> {
         if let Some(held) = on_disk.clone().find(|group| group.held) {
             let (_, next) = self.describe_hold(held);
             let (name, held) = (&group.name, &held.name);
-            let text = format!(
-                "{name} shares the quorum disk with {held}, which is held. To release the hold: {next}"
+            let text = advice!(
+                "{name} shares the quorum disk with {held}, which is held. To release the hold: {}",
+                next
             );
             return Err(refuse(code::REFUSED, text));
         }
@@ -203,18 +206,20 @@ impl Validator<'_> {
         };
         if self.seen.is_member(node) && !(present.released && self.seen.is_stuck(name, node)) {
             let text = if present.released {
-                format!("{node} is online and is stopping {name}: wait, or switch {node} off")
+                advice!("{node} is online and is stopping {name}: wait, or switch {node} off")
             } else {
-                format!(
-                    "{node} is online and is running {name}: use qctl group stop {name}, or qctl group move {name}"
+                advice!(
+                    "{node} is online and is running {name}: use {}, or {}",
+                    Step::stop_group(name),
+                    Step::move_group(name)
                 )
             };
             return Err(refuse(code::REFUSED, text));
         }
         if !yes {
             let text = format!(
-                "this allows {name} to start elsewhere. If {node} is still running any part of the group, \
-                 its data will be lost. Make sure that {name} has stopped on {node}"
+                "this allows {name} to start elsewhere. If {node} is still running any part of \
+                 the group, its data will be lost. Make sure that {name} has stopped on {node}"
             );
             return Err(Refusal::unconfirmed(text));
         }
@@ -233,7 +238,10 @@ impl Validator<'_> {
             return Err(cluster_stopped_refusal());
         }
         if !group.wanted {
-            let text = format!("{name} is stopped. To start it: qctl group start {name}");
+            let text = advice!(
+                "{name} is stopped. To start it: {}",
+                Step::start_group(name)
+            );
             return Err(refuse(code::REFUSED, text));
         }
         Ok(group)
@@ -264,6 +272,9 @@ const fn is_disk_obstacle(why: &Obstacle) -> bool {
 fn cluster_stopped_refusal() -> Refusal {
     refuse(
         code::REFUSED,
-        "the whole cluster is stopped. To start it: qctl cluster start",
+        advice!(
+            "the whole cluster is stopped. To start it: {}",
+            Step::start_cluster()
+        ),
     )
 }

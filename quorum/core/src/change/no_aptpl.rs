@@ -5,6 +5,7 @@
 use super::code;
 use super::validator::{Validated, Validator, refuse};
 use crate::views::key;
+use quorum_advice::{Step, advice};
 
 /// Maximum length of a world-wide name, in bytes.
 const WWID_BYTES_MAX: usize = 256;
@@ -14,7 +15,10 @@ impl Validator<'_> {
         let cluster = &self.views().cluster;
         // An older program would never take such a disk, so it could not replace a dead owner.
         if wwid.is_empty() || wwid.len() > WWID_BYTES_MAX {
-            let text = "the disk's world-wide name is not valid. qctl disk list shows it";
+            let text = advice!(
+                "the disk's world-wide name is not valid. {} shows it",
+                Step::list_disks()
+            );
             return Err(refuse(code::USAGE, text));
         }
         let mut disks = cluster.no_aptpl_disks.clone();

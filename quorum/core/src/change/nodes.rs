@@ -11,6 +11,7 @@ use crate::level::FINGERPRINT_PREFIX;
 use crate::level::Level;
 use crate::placement::{Obstacle, can_own, may_run};
 use crate::views::{Edit, Group, Subset, fields_of, key};
+use quorum_advice::{Step, advice};
 
 impl Validator<'_> {
     pub(super) fn create_cluster(
@@ -165,9 +166,10 @@ impl Validator<'_> {
         }
         if old.fingerprint.as_deref() != Some(fingerprint) || old.evicted {
             if !replaces {
-                let text = format!(
-                    "node {name} already exists with a different key. To replace it with this machine: \
-                     qctl cluster invite --replaces {name}"
+                let text = advice!(
+                    "node {name} already exists with a different key. To replace it with this \
+                     machine: {}",
+                    Step::invite_replacement(name)
                 );
                 return Err(refuse(code::REFUSED, text));
             }
@@ -288,9 +290,10 @@ impl Validator<'_> {
         let held: Vec<&Group> = held.collect();
         if let Some(first) = held.first() {
             let (_, next) = self.describe_hold(first);
-            let text = format!(
-                "{name} has held groups that would stop with it: {}. To let them move: {next}",
-                format_name_list(held.iter().map(|group| &group.name))
+            let text = advice!(
+                "{name} has held groups that would stop with it: {}. To let them move: {}",
+                format_name_list(held.iter().map(|group| &group.name)),
+                next
             );
             return Err(refuse(code::REFUSED, text));
         }
@@ -342,9 +345,10 @@ impl Validator<'_> {
             .map(Group::configured_name)
             .collect();
         if let Some(first) = users.first() {
-            let text = format!(
-                "{name} is used by {}. First remove it from \"reaches\": qctl group set {first} reaches=NETWORKS",
-                format_name_list(&users)
+            let text = advice!(
+                "{name} is used by {}. First remove it from \"reaches\": {}",
+                format_name_list(&users),
+                Step::set_group(first, "reaches=NETWORKS")
             );
             return Err(refuse(code::REFUSED, text));
         }

@@ -8,6 +8,7 @@ use crate::level::Level;
 use crate::power::{Demand, Device, Method, Power, Record, TestResult};
 use crate::secret;
 use crate::views::{Edit, Form, Node, Views, key};
+use quorum_advice::{Step, advice};
 
 impl Validator<'_> {
     pub(super) fn add_power_method(
@@ -54,9 +55,9 @@ impl Validator<'_> {
         }
         self.check_can_be_fenced(node)?;
         if !node.power.can_fence() {
-            let text = format!(
-                "the power device of {name} is not trusted until it passes: \
-                 qctl node fence {name} --test"
+            let text = advice!(
+                "the power device of {name} is not trusted until it passes: {}",
+                Step::test_fencing(name)
             );
             return Err(refuse(code::REFUSED, text));
         }
@@ -92,14 +93,16 @@ impl Validator<'_> {
     fn check_can_be_fenced(&self, node: &Node) -> Validated<()> {
         let name = &node.name;
         let text = if node.power.methods.is_empty() {
-            format!(
-                "{name} has no power device. Add one with qctl node power add, or switch {name} \
-                 off yourself and run: qctl node fence {name} --confirm"
+            advice!(
+                "{name} has no power device. Add one with {}, or switch {name} off yourself and \
+                 run: {}",
+                Step::add_power_device(name),
+                Step::declare_off(name)
             )
         } else if *name == self.seen.owner {
-            format!(
-                "{name} owns the quorum disk and cannot fence itself. First run: qctl node pause \
-                 {name}"
+            advice!(
+                "{name} owns the quorum disk and cannot fence itself. First run: {}",
+                Step::pause_node(name)
             )
         } else {
             return Ok(());
@@ -257,7 +260,7 @@ impl Validator<'_> {
             let why = secret::unknown_secret_text(name);
             Err(refuse(
                 code::NO_SUCH,
-                format!("a power device of {}: {why}", new.name),
+                advice!("a power device of {}: {}", new.name, why),
             ))
         })
     }
@@ -317,7 +320,10 @@ fn method_index(node: &Node, number: u32) -> Validated<usize> {
     let index = index.filter(|index| *index < node.power.methods.len());
     index.ok_or_else(|| {
         let name = &node.name;
-        let text = format!("{name} has no power device {number}. See: qctl node power list");
+        let text = advice!(
+            "{name} has no power device {number}. See: {}",
+            Step::list_power_devices()
+        );
         refuse(code::NO_SUCH, text)
     })
 }

@@ -15,6 +15,7 @@ use crate::views::{
     AddressHolder, GROUPS_MAX, Group, NETWORKS_MAX, NODES_MAX, Object, ReferenceTarget, Resource,
     Views, configured_name, is_label,
 };
+use quorum_advice::{Advice, advice};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -22,7 +23,7 @@ use std::net::IpAddr;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Problem {
     pub(super) code: u8,
-    pub(super) text: String,
+    pub(super) text: Advice,
 }
 
 /// The objects that a change may have invalidated.
@@ -130,7 +131,7 @@ pub(super) fn find_problems(views: &Views, scope: &Scope) -> BTreeSet<Problem> {
         if let Some(group) = group_unless_deleting(views, name) {
             found.check_group(views, group);
             for refusal in super::dependencies::check_settings(views, group) {
-                found.report(refusal.code, refusal.text);
+                found.report(refusal.code, refusal.into_advice());
             }
         }
     }
@@ -170,7 +171,8 @@ fn group_unless_deleting<'a>(views: &'a Views, name: &str) -> Option<&'a Group> 
 pub(super) struct Findings<'a>(BTreeSet<Problem>, &'a BTreeSet<String>);
 
 impl Findings<'_> {
-    pub(super) fn report(&mut self, code: u8, text: String) {
+    pub(super) fn report(&mut self, code: u8, text: impl Into<Advice>) {
+        let text = text.into();
         self.0.insert(Problem { code, text });
     }
 
@@ -219,13 +221,16 @@ impl Findings<'_> {
             self.report(code::USAGE, format!("use_secrets of {group}.{name}: {why}"));
         }
         if let Err(refusal) = allowed {
-            self.report(refusal.code, format!("{group}.{name}: {}", refusal.text));
+            self.report(
+                refusal.code,
+                advice!("{group}.{name}: {}", refusal.into_advice()),
+            );
         }
     }
 
     fn check_group(&mut self, views: &Views, group: &Group) {
         if let Err(refusal) = super::instances::check_group(views, group) {
-            self.report(refusal.code, refusal.text);
+            self.report(refusal.code, refusal.into_advice());
         }
         let consents = [
             (group.disks.accepts_no_aptpl, "accept_no_aptpl"),
@@ -234,7 +239,7 @@ impl Findings<'_> {
         ];
         for (is_given, setting) in consents {
             if is_given && let Err(refusal) = views.cluster.require_level(Level::SEVEN, setting) {
-                self.report(refusal.code, refusal.text);
+                self.report(refusal.code, refusal.into_advice());
             }
         }
         let name = group.name.as_str();

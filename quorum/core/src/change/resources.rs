@@ -8,6 +8,7 @@ use crate::health_check::CHECK_OPTIONS;
 use crate::kinds::{COMMAND, LAUNCH_PARAMETERS, TypeFacts};
 use crate::level::Level;
 use crate::views::{Edit, Group, check_name, fields_of, form_of, is_resource_setting, key};
+use quorum_advice::{Step, advice};
 
 /// The similarity above which a name is suggested as a correction. 1 means identical.
 const SIMILARITY_MIN: f64 = 0.7;
@@ -26,9 +27,9 @@ impl Validator<'_> {
         let effects = edit.into_effects();
         if existing && !effects.is_empty() {
             let name = &new.name;
-            let text = format!(
-                "resource {group}.{name} already exists with different settings. To change it: \
-                 qctl resource set {group}.{name}"
+            let text = advice!(
+                "resource {group}.{name} already exists with different settings. To change it: {}",
+                Step::set_resource(group, name, "NAME=VALUE")
             );
             return Err(refuse(code::REFUSED, text));
         }

@@ -12,6 +12,7 @@ use crate::views::roll::{
     turn_key,
 };
 use crate::views::{Edit, Node, form_of, is_label, key, one_line};
+use quorum_advice::{Step, advice};
 use std::collections::BTreeSet;
 
 /// Maximum number of faults that a refusal lists.
@@ -26,8 +27,11 @@ impl Validator<'_> {
         at_ms: u64,
     ) -> Validated {
         if self.views().open_roll().is_some() {
-            let text =
-                "another roll has not ended. See qctl roll status, or end it: qctl roll cancel";
+            let text = advice!(
+                "another roll has not ended. See {}, or end it: {}",
+                Step::roll_status(),
+                Step::cancel_roll()
+            );
             return Err(refuse(code::REFUSED, text));
         }
         let mut edit = self.edit();
@@ -71,7 +75,7 @@ impl Validator<'_> {
         }
         for name in self.views().resolve_nodes(names) {
             if is_label(&name) {
-                let text = format!("no node has the label {name:?}: see qctl node list");
+                let text = advice!("no node has the label {name:?}: see {}", Step::list_nodes());
                 return Err(refuse(code::NO_SUCH, text));
             }
             nodes.push(self.node(&name)?);
@@ -79,7 +83,7 @@ impl Validator<'_> {
         if !nodes.iter().any(|node| self.seen.is_member(&node.name)) {
             return Err(refuse(
                 code::REFUSED,
-                "none of these nodes is online: see qctl status",
+                advice!("none of these nodes is online: see {}", Step::status()),
             ));
         }
         Ok(nodes)
@@ -90,10 +94,13 @@ impl Validator<'_> {
     }
 
     fn open_roll(&self) -> Validated<&Roll> {
-        let text = "no roll is in progress. To start one: qctl roll start --help";
-        self.views()
-            .open_roll()
-            .ok_or_else(|| refuse(code::NO_SUCH, text))
+        self.views().open_roll().ok_or_else(|| {
+            let text = advice!(
+                "no roll is in progress. To start one: {}",
+                Step::start_roll_help()
+            );
+            refuse(code::NO_SUCH, text)
+        })
     }
 
     pub(super) fn halt_roll(&self) -> Validated {
@@ -147,7 +154,10 @@ impl Validator<'_> {
     pub(super) fn skip_in_roll(&self, name: &str, yes: bool) -> Validated {
         let (roll, node, mut edit) = (self.open_roll()?, self.node(name)?, self.edit());
         let Some(turn) = &node.turn else {
-            let text = format!("{name} is not part of the roll: see qctl roll status");
+            let text = advice!(
+                "{name} is not part of the roll: see {}",
+                Step::roll_status()
+            );
             return Err(refuse(code::NO_SUCH, text));
         };
         if turn.stage < Stage::Done {
@@ -190,10 +200,11 @@ impl Validator<'_> {
             } else {
                 "rebooting"
             };
-            let text = format!(
+            let text = advice!(
                 "{} may still be {activity}, and could get groups meanwhile. To avoid that, run \
-                 qctl roll halt and wait for it",
-                node.name
+                 {} and wait for it",
+                node.name,
+                Step::halt_roll()
             );
             return Err(Refusal::unconfirmed(text));
         }
@@ -315,8 +326,10 @@ fn check_acceptable(faults: &[Fault], yes: bool) -> Validated<()> {
     let fatal = Vec::from_iter(faults.iter().filter(|fault| fault.id().is_none()).cloned());
     if !fatal.is_empty() {
         let faults = Fault::describe_all(&fatal, FAULTS_SHOWN_MAX);
-        let text =
-            format!("the roll could not finish: {faults}. Resolve that first; see qctl status");
+        let text = advice!(
+            "the roll could not finish: {faults}. Resolve that first; see {}",
+            Step::status()
+        );
         return Err(refuse(code::REFUSED, text));
     }
     if !faults.is_empty() && !yes {

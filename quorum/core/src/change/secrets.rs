@@ -6,6 +6,7 @@ use crate::database::{Database, Effect};
 use crate::level::Level;
 use crate::secret::{self, LAST_REMOVAL, ROOT, SECRETS_MAX, SETTING, SecretId, SecretUse};
 use crate::views::key;
+use quorum_advice::{Step, advice};
 
 impl Validator<'_> {
     pub(super) fn set_secret(&self, id: &str) -> Validated {
@@ -22,8 +23,9 @@ impl Validator<'_> {
         }
         let others = SecretId::all_current(self.database).filter(|other| other.name() != name);
         if others.count() >= SECRETS_MAX {
-            let text = format!(
-                "a cluster can have at most {SECRETS_MAX} secrets. To find unused ones: qctl secret list"
+            let text = advice!(
+                "a cluster can have at most {SECRETS_MAX} secrets. To find unused ones: {}",
+                Step::list_secrets()
             );
             return Err(refuse(code::REFUSED, text));
         }
@@ -71,7 +73,10 @@ pub(super) fn check_references(effects: &[Effect], after: &Database) -> Validate
             let mut uses = entries.flat_map(|entry| SecretUse::parse(entry));
             if let Some(one) = uses.find(|one| secret::version_of(after, one.secret).is_none()) {
                 let why = secret::unknown_secret_text(one.secret);
-                return Err(refuse(code::NO_SUCH, format!("{group}.{resource}: {why}")));
+                return Err(refuse(
+                    code::NO_SUCH,
+                    advice!("{group}.{resource}: {}", why),
+                ));
             }
         }
     }

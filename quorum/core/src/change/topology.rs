@@ -3,6 +3,7 @@
 use super::code;
 use super::problems::Findings;
 use crate::views::{Group, Network, Views};
+use quorum_advice::{Step, advice};
 
 impl Findings<'_> {
     /// Checks the labels of all nodes and the references of all networks.
@@ -37,9 +38,10 @@ impl Findings<'_> {
             && !self.awaits_nodes()
             && views.nodes.values().all(|node| node.label(key).is_none())
         {
-            let text = format!(
+            let text = advice!(
                 "{name} is spread by {key}, but no node would have such a label. Change that \
-                 setting, or first run: qctl node set NODE labels={key}:VALUE"
+                 setting, or first run: {}",
+                Step::set_node("NODE", format!("labels={key}:VALUE"))
             );
             self.report(code::NO_SUCH, text);
         }
@@ -53,9 +55,10 @@ impl Findings<'_> {
                     self.report(code::NO_SUCH, text);
                 }
                 Some(known) if known.references.is_empty() => {
-                    let text = format!(
+                    let text = advice!(
                         "{name} has {network} in \"reaches\", so that network needs a reference: \
-                         qctl network set {network} reference=ADDRESS"
+                         {}",
+                        Step::set_network(network, "reference=ADDRESS")
                     );
                     self.report(code::REFUSED, text);
                 }
@@ -67,9 +70,10 @@ impl Findings<'_> {
     /// Reports a label in `only` that no node has, unless a node that has yet to join may get it.
     pub(super) fn check_unmatched_label(&mut self, whose: &str, label: &str) {
         if !self.awaits_nodes() {
-            let text = format!(
+            let text = advice!(
                 "{whose} has {label} in \"only\", but no node would have that label. Change that \
-                 setting, or first run: qctl node set NODE labels={label}"
+                 setting, or first run: {}",
+                Step::set_node("NODE", format!("labels={label}"))
             );
             self.report(code::NO_SUCH, text);
         }

@@ -5,6 +5,7 @@ use crate::database::{Database, Effect, Refusal};
 use crate::ids::Position;
 use crate::placement::{Clock, Facts, Standing};
 use crate::views::{Edit, Field, FieldWriter, Group, Node, Resource, Views, check_name, key};
+use quorum_advice::{Advice, Step, advice};
 
 pub(super) type Validated<T = Vec<Effect>> = Result<T, Refusal>;
 
@@ -241,23 +242,23 @@ impl<'a> Validator<'a> {
         }
         if group.held {
             let (what, next) = self.describe_hold(group);
-            let text = format!("{what} is held. To let the cluster act on it: {next}");
+            let text = advice!("{what} is held. To let the cluster act on it: {}", next);
             return Err(refuse(code::REFUSED, text));
         }
         Ok(group)
     }
 
     /// Returns the scope of the maintenance hold (group or cluster) and the command that ends it.
-    pub(super) fn describe_hold(&self, group: &Group) -> (String, String) {
+    pub(super) fn describe_hold(&self, group: &Group) -> (String, Step) {
         let name = &group.name;
         if self.views().cluster.held_until_ms.is_some() {
             return (
                 format!("the whole cluster, including {name},"),
-                "qctl cluster unhold".into(),
+                Step::unhold_cluster(),
             );
         }
         let name = self.views().name_to_unhold(group);
-        (name.to_owned(), format!("qctl group unhold {name}"))
+        (name.to_owned(), Step::unhold_group(name))
     }
 
     pub(super) fn node(&self, name: &str) -> Validated<&Node> {
@@ -342,7 +343,7 @@ pub(super) fn check_new_name(kind: &str, name: &str) -> Validated<()> {
     check_name(name).map_err(|why| refuse(code::USAGE, format!("the name of the {kind} {why}")))
 }
 
-pub(super) fn refuse(code: u8, text: impl Into<String>) -> Refusal {
+pub(super) fn refuse(code: u8, text: impl Into<Advice>) -> Refusal {
     Refusal::new(code, text)
 }
 

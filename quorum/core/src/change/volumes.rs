@@ -8,6 +8,7 @@ use crate::data_disks::{Source, is_legacy_run, is_unprotected, sources_of};
 use crate::database::Refusal;
 use crate::kinds::{Volume, volume_of};
 use crate::views::{Group, Resource, Views};
+use quorum_advice::{Step, advice};
 
 pub(super) fn check_change<'a>(
     verb: &Verb,
@@ -33,9 +34,10 @@ pub(super) fn check_change<'a>(
             }
             if is_legacy && becomes(needs_group_reservations) {
                 let (group, resource) = (&group.name, &resource.name);
-                let text = format!(
+                let text = advice!(
                     "{group} has been running since before level 4, and would not reserve the \
-                     disks of {resource}. First run: qctl group restart {group}"
+                     disks of {resource}. First run: {}",
+                    Step::restart_group(group)
                 );
                 return Err(refuse(code::REFUSED, text));
             }

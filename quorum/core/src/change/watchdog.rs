@@ -6,6 +6,7 @@ use crate::database::{Refusal, Value};
 use crate::fencing::FencingWait;
 use crate::views::{Edit, Field, FieldWriter, Views, fields_of, key, one_line};
 use crate::watchdog::{Report, Watchdog};
+use quorum_advice::{Step, advice};
 
 const DEFAULT_DEVICE: &str = "/dev/watchdog";
 
@@ -52,10 +53,10 @@ pub(super) fn check_settings(before: &Views, after: &Views) -> Validated<()> {
             .filter(|group| matches!(group.fencing_wait, Some(FencingWait::Watchdog(_))));
         let relying: Vec<_> = relying.map(|group| &group.name).collect();
         if !relying.is_empty() {
-            let text = format!(
-                "these groups rely on the watchdog of {name}: {}. Move them away first: \
-                 qctl node pause {name}",
-                format_name_list(relying)
+            let text = advice!(
+                "these groups rely on the watchdog of {name}: {}. Move them away first: {}",
+                format_name_list(relying),
+                Step::pause_node(name)
             );
             return Err(refuse(code::REFUSED, text));
         }
@@ -92,18 +93,24 @@ impl Validator<'_> {
         let node = self.node(name)?;
         let watchdog = node.watchdog.as_ref();
         let obstacle = if watchdog.and_then(Watchdog::facts).is_none() {
-            format!("{name} has no working watchdog. Run: qctl node watchdog set {name}")
+            advice!(
+                "{name} has no working watchdog. Run: {}",
+                Step::set_watchdog(name)
+            )
         } else if !yes {
             return Err(Refusal::unconfirmed(format!(
                 "the test moves all groups away from {name}, and lets its watchdog reset it \
                  without a shutdown"
             )));
         } else if !node.paused || self.groups_on(name).next().is_some() {
-            format!("{name} must be paused and run no group. Run: qctl node pause {name}")
+            advice!(
+                "{name} must be paused and run no group. Run: {}",
+                Step::pause_node(name)
+            )
         } else if self.seen.owner == name {
-            format!("{name} owns the quorum disk. Bring another node online, and try again")
+            advice!("{name} owns the quorum disk. Bring another node online, and try again")
         } else if self.seen.is_certainly_stopped(name) {
-            format!("{name} is offline. Start it, and try again")
+            advice!("{name} is offline. Start it, and try again")
         } else {
             let mut edit = self.edit();
             if watchdog.is_some_and(|watchdog| watchdog.pending_test.is_none()) {

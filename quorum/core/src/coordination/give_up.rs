@@ -8,6 +8,7 @@ use super::{Facts, Failure, Query, Replies};
 use crate::Instant;
 use crate::disks::manager::AGREEMENT_MAX;
 use crate::ids::Position;
+use quorum_advice::{Step, advice};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -41,7 +42,10 @@ impl RecoveryCoordinator {
     ) -> Result<Query, Failure> {
         if facts.has_owner {
             let what = "the cluster has an owner, so a majority of its quorum disks are working";
-            return Err(Failure::refused(what, "qctl cluster disk replace OLD NEW"));
+            return Err(Failure::refused(
+                what,
+                Step::replace_quorum_disk("OLD", "NEW"),
+            ));
         }
         // A few missed heartbeats do not show that a node is off.
         let is_recent = |at| now.saturating_since(at) < grace;
@@ -77,7 +81,10 @@ impl RecoveryCoordinator {
             Ok(position) => Ok((node, position)),
             Err(why) => {
                 let what = format!("{node} refused to give up the quorum disks: {why}");
-                Err(Failure::refused(what, "qctl status   (on that node)"))
+                Err(Failure::refused(
+                    what,
+                    advice!("{}   (on that node)", Step::status()),
+                ))
             }
         };
         replies.answers.into_iter().map(position).collect()
@@ -96,7 +103,7 @@ fn check_nodes(facts: &Facts, without: &[String]) -> Result<(), Failure> {
     let is_known = |name: &str| facts.nodes.contains_key(name) || facts.evicted.contains(name);
     if let Some(name) = without.iter().find(|name| !is_known(name)) {
         let what = format!("node {name} does not exist");
-        return Err(Failure::refused(what, "qctl node list"));
+        return Err(Failure::refused(what, Step::list_nodes()));
     }
     for (name, node) in &facts.nodes {
         let is_on = *node == facts.me || facts.reachable.contains(node);

@@ -17,6 +17,7 @@ pub use facts::Facts;
 
 use crate::change::code;
 use crate::ids::NodeNumber;
+use quorum_advice::{Advice, Step, advice};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -58,12 +59,12 @@ pub struct Failure {
     /// What happened.
     pub message: String,
     /// What the operator can do next.
-    pub next: String,
+    pub next: Advice,
 }
 
 impl Failure {
     /// Creates a failure with the given exit code.
-    pub fn new(code: u8, message: impl Into<String>, next: impl Into<String>) -> Self {
+    pub fn new(code: u8, message: impl Into<String>, next: impl Into<Advice>) -> Self {
         Self {
             code,
             message: message.into(),
@@ -75,10 +76,10 @@ impl Failure {
     #[must_use]
     pub fn has_left(cluster: &str) -> Self {
         let what = format!("this machine has left the cluster {cluster}");
-        Self::refused(what, "to rejoin: qctl cluster start")
+        Self::refused(what, advice!("to rejoin: {}", Step::start_cluster()))
     }
 
-    fn refused(message: impl Into<String>, next: impl Into<String>) -> Self {
+    fn refused(message: impl Into<String>, next: impl Into<Advice>) -> Self {
         Self::new(code::REFUSED, message, next)
     }
 }

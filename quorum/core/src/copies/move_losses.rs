@@ -8,6 +8,7 @@ use crate::level::Level;
 use crate::placement::Facts;
 use crate::views::{Group, Views};
 use minicbor::{Decode, Encode};
+use quorum_advice::{Advice, Several, Step, advice};
 use std::collections::BTreeMap;
 
 /// What only the primary has.
@@ -32,7 +33,7 @@ impl Facts {
 
     /// Describes what the group would lose on the node `to`, and how to allow that. The text
     /// continues a sentence.
-    pub(crate) fn loss_on(&self, views: &Views, group: &Group, to: &str) -> Option<String> {
+    pub(crate) fn loss_on(&self, views: &Views, group: &Group, to: &str) -> Option<Advice> {
         let is_target = group.copies.as_ref()?.is_current_on(to) && group.latest_node()? != to;
         // Older programs lack the settings that allow a loss.
         if !is_target || !views.cluster.has_level(Level::SEVEN) {
@@ -50,16 +51,18 @@ impl Facts {
             (slots.filter(|_| !group.discards_slots)).zip(Some("discard_slots=yes")),
         ];
         let (lost, settings): (Vec<&str>, Vec<&str>) = all.into_iter().flatten().unzip();
-        let (name, lost, settings) = (&group.name, lost.join(" and "), settings.join(" "));
-        (!lost.is_empty())
-            .then(|| format!("would lose {lost} (to allow that: qctl group set {name} {settings})"))
+        let (lost, allow) = (
+            lost.join(" and "),
+            Step::set_group(&group.name, Several(&settings)),
+        );
+        (!lost.is_empty()).then(|| advice!("would lose {lost} (to allow that: {})", allow))
     }
 
     /// Returns why the group must not be sent away from its node on purpose.
-    pub(crate) fn move_loss(&self, views: &Views, group: &Group) -> Option<String> {
+    pub(crate) fn move_loss(&self, views: &Views, group: &Group) -> Option<Advice> {
         group.copies.as_ref()?.current.iter().find_map(|node| {
             let loss = self.loss_on(views, group, node)?;
-            Some(format!("a move of {} to {node} {loss}", group.name))
+            Some(advice!("a move of {} to {node} {}", group.name, loss))
         })
     }
 }

@@ -8,6 +8,7 @@ use super::{
     Action, Data, Inspection, Lineage, Link, Phase, RemoteDataPresence, ReplicationContext, Role,
 };
 use crate::views::{Assignment, Copies};
+use quorum_advice::Step;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -228,8 +229,8 @@ fn check_contains_others(
         Some(Objection::Diverged(node)) => format!("{node} may have other writes"),
     };
     refuse(format!(
-        "{why} (to keep one copy: qctl group start {} --from NODE --yes)",
-        duty.group
+        "{why} (to keep one copy: {})",
+        Step::start_group_from_confirmed(&duty.group, "NODE")
     ))
 }
 
@@ -245,8 +246,10 @@ fn check_no_restore(
     match restored.filter(|node| record.is_current_on(node)) {
         None => Ok(()),
         Some(node) => refuse(format!(
-            "the copy on {node} was replaced while the group was stopped (to start from it: qctl \
-             group restore {group} --on {node}; to ignore it: qctl group start {group} --from {me})"
+            "the copy on {node} was replaced while the group was stopped (to start from it: {}; \
+             to ignore it: {})",
+            Step::restore_group(group, node),
+            Step::start_group_from(group, me)
         )),
     }
 }
@@ -265,8 +268,8 @@ fn check_mark(
     };
     lineage.lacks(mark).map_or(Ok(()), |lack| {
         refuse(format!(
-            "the copy on this node {lack} (if that was a restore: qctl group restore {} --on {})",
-            duty.group, duty.me
+            "the copy on this node {lack} (if that was a restore: {})",
+            Step::restore_group(&duty.group, &duty.me)
         ))
     })
 }
@@ -314,8 +317,8 @@ fn check_most_advanced(
     if !are_enough && !replied().any(is_old_primary) {
         return refuse(format!(
             "writes were acknowledged by only some standbys, and too few are online to determine \
-             which one has every write (to accept a loss: qctl group start {} --from NODE --yes)",
-            duty.group
+             which one has every write (to accept a loss: {})",
+            Step::start_group_from_confirmed(&duty.group, "NODE")
         ));
     }
     Ok(())

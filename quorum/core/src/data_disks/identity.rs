@@ -13,6 +13,7 @@
 
 use super::{Record, Source, records_of};
 use crate::views::Views;
+use quorum_advice::{Several, Step};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a source leads to on one node. Disks are given by their WWIDs.
@@ -142,7 +143,7 @@ impl Mismatch {
                  To adopt a replacement: {}",
                 found.join(" and "),
                 recorded.join(" and "),
-                forget_command(group, recorded),
+                Step::forget_disks_confirmed(group, Several(recorded)),
             ),
             Self::Ambiguous(one, other) => format!(
                 "{source} is ambiguous, because the disks {one} and {other} have the same UUID or \
@@ -150,28 +151,14 @@ impl Mismatch {
             ),
             Self::Absent(wwid) => format!(
                 "it has no path to the disk {wwid} of {source}. If that is gone for good: {}",
-                forget_command(group, std::slice::from_ref(wwid))
+                Step::forget_disks_confirmed(group, wwid)
             ),
             Self::NotFound(wwid) => {
-                format!("{source} does not lead to its disk {wwid}; see `qctl disk list`")
+                format!(
+                    "{source} does not lead to its disk {wwid}; see `{}`",
+                    Step::list_disks()
+                )
             }
         }
     }
-}
-
-/// A T10 name contains spaces, so it needs quotes.
-fn forget_command(group: &str, wwids: &[String]) -> String {
-    let words = wwids.iter().map(|wwid| {
-        if wwid
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || ".-".contains(c))
-        {
-            return format!(" {wwid}");
-        }
-        format!(" '{}'", wwid.replace('\'', r"'\''"))
-    });
-    format!(
-        "qctl group forget-disk {group}{} --yes",
-        String::from_iter(words)
-    )
 }

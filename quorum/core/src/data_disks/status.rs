@@ -6,6 +6,7 @@ use super::{
     records_with_lost_paths, watches,
 };
 use crate::views::{Group, Node, Views};
+use quorum_advice::Step;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the gap in the protection of the group's current assignment.
@@ -98,17 +99,16 @@ fn unprotected_volume(views: &Views, group: &Group) -> Option<String> {
     let mut resources = group.resources.values();
     let volume = resources.find(|one| is_unprotected(views, group, one))?;
     Some(format!(
-        "reserves no disk below {}: qctl group set {} proof=power, or proof=lease to accept that",
-        volume.name, group.name
+        "reserves no disk below {}: {}, or proof=lease to accept that",
+        volume.name,
+        Step::set_group(&group.name, "proof=power")
     ))
 }
 
 fn old_fencing(views: &Views, group: &Group) -> Option<String> {
     let name = &group.name;
-    is_legacy_run(views, name).then(|| format!(
-        "reserves only the disks that it names, and a stop opens them to a lost node: qctl group \
-         restart {name}, or move it"
-    ))
+    is_legacy_run(views, name).then(|| format!("reserves only the disks that it names, and a stop opens them to a lost node: {}, or move \
+         it", Step::restart_group(name)))
 }
 
 fn earlier_holder(views: &Views, group: &str) -> Option<String> {
@@ -125,8 +125,9 @@ fn earlier_holder(views: &Views, group: &str) -> Option<String> {
 #[must_use]
 pub fn describe_kept_reservation(group: &str, node: &str) -> String {
     format!(
-        "keeps its disks reserved until {node} has cleaned up or rebooted, because {node} may have \
-         writes queued. If it is off: qctl group release {group} --node {node} --yes"
+        "keeps its disks reserved until {node} has cleaned up or rebooted, because {node} may \
+         have writes queued. If it is off: {}",
+        Step::release_group_confirmed(group, node)
     )
 }
 

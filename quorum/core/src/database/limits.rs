@@ -7,6 +7,7 @@
 use super::RefusalKind;
 use super::{Database, Effect, Refusal, code};
 use crate::views::DiskPlace;
+use quorum_advice::{Advice, Step, advice};
 
 /// Size in bytes of a new log, unless its disk is smaller or has [`LARGE_DISK_BYTES`].
 pub const STANDARD_LOG_BYTES: u64 = 64 << 20;
@@ -114,23 +115,26 @@ impl Database {
             return Ok(());
         }
         let (limit, cluster) = (self.bytes_limit(), &self.views().cluster);
+        let limit_kib = limit / 1024;
         let disks = cluster.disks.iter().flat_map(|set| set.all());
         let remedy = match disks.min_by_key(|disk| limit_of_disk(disk)) {
-            _ if limit == LARGE_LIMIT => String::new(),
-            Some(disk) if !disk.is_hosted() => format!(
-                ", or move each log to a disk of 1 GiB or more: qctl cluster disk replace {} DISK",
-                disk.wwid
+            _ if limit == LARGE_LIMIT => Advice::default(),
+            Some(disk) if !disk.is_hosted() => advice!(
+                ", or move each log to a disk of 1 GiB or more: {}",
+                Step::replace_quorum_disk(&disk.wwid, "DISK")
             ),
             Some(_) | None => {
-                ", or move the log to a shared disk of 1 GiB or more: qctl cluster disk DISK"
-                    .to_owned()
+                advice!(
+                    ", or move the log to a shared disk of 1 GiB or more: {}",
+                    Step::move_log_to("DISK")
+                )
             }
         };
         Err(Refusal::of_kind(
             RefusalKind::DatabaseFull,
-            format!(
-                "the database would exceed {} KiB; delete something first{remedy}",
-                limit / 1024
+            advice!(
+                "the database would exceed {limit_kib} KiB; delete something first{}",
+                remedy
             ),
         ))
     }

@@ -2,7 +2,13 @@
 
 use super::code;
 use minicbor::{Decode, Encode};
+use quorum_advice::{Advice, Step};
 use std::fmt;
+
+/// Maximum encoded size of [`Details`] without steps, in bytes.
+const DETAILS_BYTES: usize = 8;
+/// Maximum size of a step's CBOR header in bytes.
+const STEP_HEADER_BYTES: usize = 3;
 
 /// Why a request was refused.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
@@ -15,7 +21,16 @@ pub struct Refusal {
     pub text: String,
     /// `None` in the [plain](Self::into_plain) form.
     #[n(2)]
-    kind: Option<RefusalKind>,
+    details: Option<Details>,
+}
+
+/// The fields of a refusal from level 7 on.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
+struct Details {
+    #[n(0)]
+    kind: RefusalKind,
+    #[n(1)]
+    steps: Vec<Step>,
 }
 
 /// The refusals that programs tell apart.
@@ -54,40 +69,80 @@ impl Refusal {
     pub(crate) const HOW_TO_CONFIRM: &str = ". To confirm, add --yes";
 
     /// Creates a refusal with this exit code.
-    pub fn new(code: u8, text: impl Into<String>) -> Self {
+    pub fn new(code: u8, text: impl Into<Advice>) -> Self {
+        let (Advice { text, steps }, kind) = (text.into(), RefusalKind::Other);
+        let details = Some(Details { kind, steps });
         Self {
             code,
-            text: text.into(),
-            kind: Some(RefusalKind::Other),
+            text,
+            details,
         }
     }
 
     /// Creates a refusal because of the cluster's present state.
-    pub fn of_kind(kind: RefusalKind, text: impl Into<String>) -> Self {
+    pub fn of_kind(kind: RefusalKind, text: impl Into<Advice>) -> Self {
         Self::new(code::REFUSED, text).with_kind(kind)
     }
 
     /// Refuses a request until its operator has accepted `risk`.
-    pub fn unconfirmed(risk: impl Into<String>) -> Self {
+    pub fn unconfirmed(risk: impl Into<Advice>) -> Self {
         Self::of_kind(RefusalKind::NeedsConsent, risk)
     }
 
     /// Returns the kind of the refusal.
     #[must_use]
     pub fn kind(&self) -> RefusalKind {
-        self.kind.unwrap_or(RefusalKind::Other)
+        self.details
+            .as_ref()
+            .map_or(RefusalKind::Other, |details| details.kind)
+    }
+
+    /// Returns the steps that the text names.
+    #[must_use]
+    pub fn steps(&self) -> &[Step] {
+        self.details.as_ref().map_or(&[], |details| &details.steps)
+    }
+
+    /// Returns the text with its steps.
+    #[must_use]
+    pub fn into_advice(self) -> Advice {
+        let steps = self.details.map(|details| details.steps);
+        Advice {
+            text: self.text,
+            steps: steps.unwrap_or_default(),
+        }
+    }
+
+    /// Returns an upper bound on the encoded size of the text and the steps in bytes, without the
+    /// text's header.
+    pub(super) fn bytes(&self) -> usize {
+        let steps = self
+            .steps()
+            .iter()
+            .map(|step| step.line().len() + STEP_HEADER_BYTES);
+        let details = self.details.as_ref().map_or(0, |_| DETAILS_BYTES);
+        self.text.len() + details + steps.sum::<usize>()
     }
 
     pub(crate) fn with_kind(self, kind: RefusalKind) -> Self {
-        let kind = Some(kind);
-        Self { kind, ..self }
+        let steps = self.steps().to_vec();
+        let details = Some(Details { kind, steps });
+        Self { details, ..self }
     }
 
-    /// Truncates the text, so that the plain form also has at most the maximum length.
+    /// Truncates the text, so that the plain form also has at most the maximum length. Drops the
+    /// steps from the first that would take them beyond that length too.
     #[must_use]
     pub fn cut(mut self) -> Self {
         let room = Self::TEXT_BYTES_MAX - self.ending().len();
         self.text.truncate(self.text.floor_char_boundary(room));
+        if let Some(details) = &mut self.details {
+            let mut bytes = 0;
+            details.steps.retain(|step| {
+                bytes += step.line().len();
+                bytes <= room
+            });
+        }
         self
     }
 
@@ -97,14 +152,14 @@ impl Refusal {
         Self {
             code: self.code,
             text: self.to_string(),
-            kind: None,
+            details: None,
         }
     }
 
     /// Returns whether the refusal has the form of level 6.
     #[must_use]
     pub const fn is_plain(&self) -> bool {
-        self.kind.is_none()
+        self.details.is_none()
     }
 
     fn ending(&self) -> &'static str {

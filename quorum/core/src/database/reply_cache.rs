@@ -46,8 +46,7 @@ pub(super) struct Entry {
 impl Entry {
     /// Returns an upper bound on the encoded size in bytes.
     pub(super) fn bytes(&self) -> usize {
-        let text = self.answer.refusal.as_ref().map_or(0, |r| r.text.len());
-        ENTRY_BYTES + text
+        ENTRY_BYTES + self.answer.refusal.as_ref().map_or(0, Refusal::bytes)
     }
 
     pub(super) fn checksum(&self) -> u64 {
@@ -69,7 +68,7 @@ impl Entry {
     }
 }
 
-/// Maximum encoded size of an entry in bytes, excluding its refusal text.
+/// Maximum encoded size of an entry in bytes, excluding the text and the steps of its refusal.
 const ENTRY_BYTES: usize = 96;
 
 /// The replies of the most recent transactions.

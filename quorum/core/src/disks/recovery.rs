@@ -9,6 +9,7 @@ use crate::database::{Database, Effect, Transaction, TransactionPayload, Value};
 use crate::ids::{DiskSince, Epoch, NodeNumber, Position};
 use crate::level::Level;
 use crate::views::{AbsenceMark, Cluster, DiskPlace, key};
+use quorum_advice::Step;
 
 /// Maximum bytes of values per transaction, slightly below a transaction's capacity.
 const BATCH_BYTES_MAX: usize = 160 * 1024;
@@ -87,7 +88,7 @@ pub fn history(
             previous,
             at_ms: now_ms,
             owner: node,
-            who: "qctl cluster recover".into(),
+            who: Step::recover_cluster().to_string(),
             reason: format!("log rebuilt from a copy at position {}", replica.position()),
             request: None,
             what,

@@ -16,6 +16,7 @@ pub(crate) use crate::views::foreign_guests::{Record, Sighting};
 pub use update::{Update, due_updates};
 
 use crate::views::{Group, Node, Views};
+use quorum_advice::{Advice, Step, advice};
 use std::collections::BTreeSet;
 
 impl Sighting {
@@ -63,10 +64,11 @@ pub fn sighted_guests(views: &Views) -> impl Iterator<Item = (&Group, Vec<&str>)
     })
 }
 
-pub(crate) fn describe_missing(group: &Group) -> Option<String> {
+pub(crate) fn describe_missing(group: &Group) -> Option<Advice> {
     let (name, node) = (&group.name, missing_from(group)?);
-    Some(format!(
+    Some(advice!(
         "a guest of {name} was migrated by hand from {node}, and no node reports it. If it runs \
-         nowhere: qctl group release {name} --node {node} --yes"
+         nowhere: {}",
+        Step::release_group_confirmed(name, node)
     ))
 }

@@ -21,6 +21,7 @@ use crate::database::Refusal;
 use crate::ids::{Incarnation, NodeNumber};
 use crate::{Instant, wire};
 use minicbor::{Decode, Encode};
+use quorum_advice::{Step, advice};
 use std::time::Duration;
 
 /// How long a confirmed request may take to reach the owner, on the owner's clock.
@@ -197,9 +198,10 @@ impl Node {
         );
         Some(Refusal::new(
             code::REFUSED,
-            format!(
-                "the command was confirmed for another state, so nothing was changed. Run qctl \
-                 status on {me}, and repeat the command there if it is still right. Now {state}"
+            advice!(
+                "the command was confirmed for another state, so nothing was changed. Run {} on \
+                 {me}, and repeat the command there if it is still right. Now {state}",
+                Step::status()
             ),
         ))
     }

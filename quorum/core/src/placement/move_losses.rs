@@ -30,7 +30,7 @@ pub(crate) fn is_sent_away(database: &Database, seen: &Facts, group: &Group) -> 
 impl<'a> Board<'a> {
     /// Returns why the group must not be sent away from its node on purpose.
     pub(super) fn move_loss(&self, group: &Group) -> Option<String> {
-        self.seen.move_loss(self.views, group)
+        Some(self.seen.move_loss(self.views, group)?.text)
     }
 
     pub(super) fn loss_obstacle(&self, group: &Group, node: &str) -> Option<Obstacle> {
@@ -40,7 +40,7 @@ impl<'a> Board<'a> {
         }
         let loss = self.seen.loss_on(self.views, group, node)?;
         self.node_with_unreplicated(group)?;
-        Some(Obstacle::WouldLose(loss))
+        Some(Obstacle::WouldLose(loss.text))
     }
 
     /// Returns the node that alone has some of the group's data, unless the group must leave it.

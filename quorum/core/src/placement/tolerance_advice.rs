@@ -2,6 +2,7 @@
 
 use crate::fencing::FencingWait;
 use crate::views::{Group, Node, TOLERANCE_MAX_S, Views};
+use quorum_advice::Step;
 use std::time::Duration;
 
 /// The time that a returning node needs to get a lease, with room to spare.
@@ -29,7 +30,10 @@ pub fn defeated_tolerances(views: &Views) -> Vec<Advice> {
     let has_own = |group: &&Group| group.patience.tolerance() > Some(Duration::ZERO);
     let ignored = on_disk.filter(has_own).map(|Group { name, .. }| Advice {
         text: format!("tolerate_s has no effect on {name}, whose data is on the quorum disk"),
-        next: format!("move its data to another disk, or run: qctl group set {name} tolerate_s="),
+        next: format!(
+            "move its data to another disk, or run: {}",
+            Step::set_group(name, "tolerate_s=")
+        ),
     });
     let nodes = views.nodes.values();
     let of_nodes = nodes.filter_map(|node| {
@@ -54,7 +58,10 @@ fn by_power_off(views: &Views, node: &Node, patient: &Group) -> Option<Advice> {
             "{} tolerates {seconds} s of silence, but {} is switched off sooner for {name}",
             patient.name, node.name
         ),
-        next: format!("qctl group set {name} tolerate_s={seconds}, or keep the groups apart"),
+        next: format!(
+            "{}, or keep the groups apart",
+            Step::set_group(name, format!("tolerate_s={seconds}"))
+        ),
     })
 }
 
@@ -70,8 +77,8 @@ fn by_watchdog(views: &Views, node: &Node, patient: &Group) -> Option<Advice> {
             patient.name, watchdog.timeout_s
         ),
         next: format!(
-            "pause {name}, then: qctl node watchdog set {name} --timeout {seconds}s; this slows \
-             the failovers that wait for it"
+            "pause {name}, then: {}; this slows the failovers that wait for it",
+            Step::set_watchdog_timeout(name, seconds)
         ),
     })
 }
@@ -98,8 +105,8 @@ pub fn suggested_tolerance(views: &Views, wall_ms: u64) -> Option<Advice> {
         ),
     };
     let next = format!(
-        "to let groups ride that out, at the cost of as long a wait after a real loss: qctl \
-         cluster set tolerate_s={suggested}"
+        "to let groups ride that out, at the cost of as long a wait after a real loss: {}",
+        Step::set_cluster(format!("tolerate_s={suggested}"))
     );
     Some(Advice { text, next })
 }

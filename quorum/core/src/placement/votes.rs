@@ -11,6 +11,7 @@ use super::split::Split;
 use super::{Clock, Facts, Forecast, GroupForecast, NodeFacts, WhatIf};
 use crate::database::Database;
 use crate::views::{DiskSet, Node};
+use quorum_advice::Step;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
@@ -232,9 +233,9 @@ impl Facts {
             Err(no_quorum) => no_quorum,
         };
         let advice = if no_quorum.voters == 1 && !votes.hosts.is_empty() {
-            "; a witness would prevent that (qctl witness --help)"
+            format!("; a witness would prevent that ({})", Step::witness_help())
         } else {
-            ""
+            String::new()
         };
         let failed = what.failed_nodes(database.views());
         let fates = groups_at_stake(database, self, clock)

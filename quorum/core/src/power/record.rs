@@ -3,6 +3,7 @@
 use super::{Demand, Device, SentOff, TestResult};
 use crate::ids::{NodeNumber, Position};
 use crate::views::{Edit, Node, Views, key, one_line};
+use quorum_advice::Step;
 use std::collections::BTreeSet;
 
 /// A node that is switched off twice within this many milliseconds is left off.
@@ -150,8 +151,9 @@ impl Record {
     pub(crate) fn distrust_reason(node: &str, devices: &[Device]) -> String {
         let devices = Vec::from_iter(devices.iter().map(Device::label)).join(" and ");
         format!(
-            "{devices} reported \"off\" while {node} was running. Check its address and \
-             wiring, switch it on, then run: qctl node fence {node} --test"
+            "{devices} reported \"off\" while {node} was running. Check its address and wiring, \
+             switch it on, then run: {}",
+            Step::test_fencing(node)
         )
     }
 }
@@ -251,7 +253,8 @@ fn misfire(
     };
     let label = method.label();
     let reason = format!(
-        "{label} {sign}. Check its address and wiring, then run: qctl node fence {name} --test"
+        "{label} {sign}. Check its address and wiring, then run: {}",
+        Step::test_fencing(name)
     );
     // A test uses a distrusted method too, so the next owner would repeat it.
     if matches!(node.power.demand, Some(Demand::Test { .. })) {

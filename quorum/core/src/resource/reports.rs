@@ -7,6 +7,7 @@ use crate::ids::Position;
 use crate::kinds::TypeFacts;
 use crate::views::{Group, Resource};
 use minicbor::{Decode, Encode};
+use quorum_advice::Step;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The status of a group on this node, as reported to the owner and to clients.
@@ -165,10 +166,10 @@ impl Runner {
     pub(super) fn blocked_message(&self, group: &str, what: &str) -> String {
         let node = &self.named.node;
         format!(
-            "{what}. No disk fencing prevents two nodes from writing to this storage, so \
-             {group} cannot start on any node until the cleanup finishes. If the cleanup \
-             hangs, make sure that {node} cannot write to the storage, then run: qctl group \
-             release {group} --node {node} --yes"
+            "{what}. No disk fencing prevents two nodes from writing to this storage, so {group} \
+             cannot start on any node until the cleanup finishes. If the cleanup hangs, make sure \
+             that {node} cannot write to the storage, then run: {}",
+            Step::release_group_confirmed(group, node)
         )
     }
 

@@ -19,6 +19,7 @@ pub use usage::{SecretUse, power_users, users};
 use crate::database::Database;
 use crate::ids::Position;
 use crate::views::check_name;
+use quorum_advice::{Advice, Step, advice};
 use std::fmt;
 
 /// The parent key of all secrets.
@@ -123,6 +124,9 @@ pub fn version_of<'a>(database: &'a Database, name: &str) -> Option<&'a str> {
 
 /// Returns the message for a reference to a secret that does not exist.
 #[must_use]
-pub fn unknown_secret_text(name: &str) -> String {
-    format!("the secret {name} does not exist. To create it: qctl secret set {name}")
+pub fn unknown_secret_text(name: &str) -> Advice {
+    advice!(
+        "the secret {name} does not exist. To create it: {}",
+        Step::set_secret(name)
+    )
 }

@@ -1,6 +1,7 @@
 //! Decides whether failovers may rely on a node's watchdog, and how long they wait for it.
 
 use super::{DeviceKind, Watchdog};
+use quorum_advice::Step;
 use std::time::Duration;
 
 /// Returns how long other nodes wait after the end of a lease, given the time from a pet to the
@@ -45,13 +46,16 @@ impl Watchdog {
     #[must_use]
     pub fn remedy(&self, node: &str) -> String {
         match self.facts() {
-            None => format!("correct that on {node}, or run: qctl node watchdog remove {node}"),
+            None => format!(
+                "correct that on {node}, or run: {}",
+                Step::remove_watchdog(node)
+            ),
             Some(facts)
                 if facts.kind == DeviceKind::Hardware || matches!(self.test, Some(Err(_))) =>
             {
-                format!("run: qctl node watchdog test {node}")
+                format!("run: {}", Step::test_watchdog(node))
             }
-            Some(_) => format!("to accept that: qctl node watchdog set {node} --trust"),
+            Some(_) => format!("to accept that: {}", Step::trust_watchdog(node)),
         }
     }
 }

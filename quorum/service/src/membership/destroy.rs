@@ -10,6 +10,7 @@ use quorum_api::admin::{Outcome, Problem};
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{DestroyCluster, Destruction};
 use quorum_arbiter::host::now;
+use quorum_core::Advice;
 use quorum_core::Timed;
 use quorum_core::arbitration::Event;
 use quorum_core::coordination::destroy::{Destroy, Reply, Step};
@@ -163,7 +164,18 @@ fn decode(reply: &[u8]) -> Reply {
     }
     match serde_json::from_slice::<Option<Problem>>(reply) {
         Ok(None) => Reply::Empty,
-        Ok(Some(why)) => Reply::Objection(Failure::new(why.code, why.message, why.next)),
+        Ok(Some(why)) => {
+            let steps = why
+                .commands
+                .into_iter()
+                .map(quorum_core::Step::received)
+                .collect();
+            let next = Advice {
+                text: why.next,
+                steps,
+            };
+            Reply::Objection(Failure::new(why.code, why.message, next))
+        }
         Err(_) => Reply::Invalid,
     }
 }

@@ -68,7 +68,8 @@ pub(crate) fn on_join_request(
     if belongs_to.is_some_and(|cluster| cluster != cx.seat.cluster) {
         let cluster = &cx.seat.name;
         let text = format!(
-            "this machine belongs to another cluster (not {cluster}), and cannot reach any of its nodes"
+            "this machine belongs to another cluster (not {cluster}), and cannot reach any of its \
+             nodes"
         );
         return joiner.refuse(Refusal::of_kind(RefusalKind::OtherCluster, text));
     }

@@ -31,7 +31,7 @@ impl Holdings {
 /// Returns the current value of a secret, or a message for the operator.
 pub(crate) fn read(cx: &Context, name: &str) -> Result<SecretValue, String> {
     let id = SecretId::current(cx.node.replica().database(), name);
-    let id = id.ok_or_else(|| secret::unknown_secret_text(name))?;
+    let id = id.ok_or_else(|| secret::unknown_secret_text(name).text)?;
     let value = cx.secrets.values.get(&id).cloned();
     value.ok_or_else(|| format!("the current value of the secret {name} is missing"))
 }

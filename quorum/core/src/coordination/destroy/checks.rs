@@ -2,6 +2,7 @@
 
 use super::Reply;
 use crate::coordination::{Facts, Failure, Replies};
+use quorum_advice::{Step, advice};
 
 /// The exit code of a change that has taken effect only in part.
 const PARTIAL_SUCCESS: u8 = 36;
@@ -14,17 +15,17 @@ pub(super) fn check_can_stop(facts: &Facts) -> Result<(), Failure> {
     if !facts.has_owner || facts.without_disk {
         let name = &facts.name;
         let what = format!("{name} cannot reach an owner to release the quorum disk");
-        return Err(Failure::refused(what, "qctl status"));
+        return Err(Failure::refused(what, Step::status()));
     }
     if facts.is_held {
         return Err(Failure::refused(
             "the cluster is held",
-            "qctl cluster unhold",
+            Step::unhold_cluster(),
         ));
     }
     if let Some(group) = &facts.held_group {
         let what = format!("{group} is held, so the cluster will not stop it");
-        return Err(Failure::refused(what, format!("qctl group unhold {group}")));
+        return Err(Failure::refused(what, Step::unhold_group(group)));
     }
     Ok(())
 }
@@ -34,12 +35,12 @@ pub(super) fn check_has_stopped(facts: &Facts) -> Result<(), Failure> {
     if !facts.is_stopped {
         return Err(Failure::refused(
             "the cluster is not stopped",
-            "qctl cluster stop",
+            Step::stop_cluster(),
         ));
     }
     if let Some(group) = &facts.running_group {
         let what = format!("{group} has not stopped on {}", facts.name);
-        return Err(Failure::refused(what, format!("qctl why {group}")));
+        return Err(Failure::refused(what, Step::why(group)));
     }
     Ok(())
 }
@@ -53,16 +54,17 @@ pub(super) fn check_all_online(facts: &Facts) -> Result<(), Failure> {
     };
     Err(Failure::refused(
         format!("{name} is not online, and would restart the cluster when it returns"),
-        format!(
-            "start {name}, or run qctl cluster start on it. If it is gone for good: qctl node \
-             evict {name} --yes"
+        advice!(
+            "start {name}, or run {} on it. If it is gone for good: {}",
+            Step::start_cluster(),
+            Step::evict_node_confirmed(name)
         ),
     ))
 }
 
 /// Checks the replies to `MayEnd`.
 pub(super) fn check_all_consent(replies: &Replies<Reply>) -> Result<(), Failure> {
-    let refuse = |what: String| Err(Failure::refused(what, "qctl cluster check"));
+    let refuse = |what: String| Err(Failure::refused(what, Step::check_cluster()));
     for (node, reply) in &replies.answers {
         match reply {
             Reply::Empty => {}
@@ -90,7 +92,7 @@ pub(super) fn unfinished(facts: &Facts) -> Failure {
             "the cluster is being destroyed, but {} has not finished its teardown yet",
             facts.name
         ),
-        "in a minute, on each node: qctl status",
+        advice!("in a minute, on each node: {}", Step::status()),
     )
 }
 
@@ -107,8 +109,11 @@ pub(super) fn check_all_ended(facts: &Facts, replies: &Replies<Reply>) -> Result
             format!(
                 "the cluster was destroyed on this node, but {node} has not confirmed its own teardown"
             ),
-            format!(
-                "on {node}: qctl status. If it still belongs to the cluster, evict the other nodes there, then: qctl cluster destroy --yes"
+            advice!(
+                "on {node}: {}. If it still belongs to the cluster, evict the other nodes there, \
+                 then: {}",
+                Step::status(),
+                Step::destroy_cluster_confirmed()
             ),
         ));
     }
@@ -118,9 +123,10 @@ pub(super) fn check_all_ended(facts: &Facts, replies: &Replies<Reply>) -> Result
             format!(
                 "the cluster was destroyed, but a key of {node} may still be registered on the quorum disk"
             ),
-            format!(
-                "qctl disk show {}   (to remove keys: qctl disk pr clear --help)",
-                facts.disk
+            advice!(
+                "{}   (to remove keys: {})",
+                Step::show_disk(&facts.disk),
+                Step::clear_keys_help()
             ),
         ));
     }

@@ -114,7 +114,7 @@ impl Destroy {
     pub fn may_end(&self, facts: &Facts, confirmed: bool) -> Result<(), Failure> {
         if self.is_ending() {
             let what = format!("{} is already shutting down", facts.name);
-            return Err(Failure::refused(what, "qctl status"));
+            return Err(Failure::refused(what, quorum_advice::Step::status()));
         }
         checks::check_can_stop(facts)?;
         if confirmed {

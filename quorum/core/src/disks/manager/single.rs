@@ -22,6 +22,7 @@ use crate::membership::DiskStatusUpdate;
 use crate::node::{DiskOrder, LogOrder, Node};
 use crate::update::Record;
 use crate::views::{Cluster, DiskPlace, DiskSet};
+use quorum_advice::Step;
 use std::sync::LazyLock;
 
 /// Cluster settings that name no other disk, used while the machine runs without its quorum disk.
@@ -430,9 +431,12 @@ impl SingleDisk {
         if log.position() == Position::START
             && selection::has_had_an_owner(cx.node.replica().database())
         {
-            let why = "the log on the quorum disk is empty. If no other node is running and the cluster \
-                has no other disk, run: qctl cluster recover";
-            cx.report(Report::CannotContend(why.into()));
+            let why = format!(
+                "the log on the quorum disk is empty. If no other node is running and the cluster \
+                 has no other disk, run: {}",
+                Step::recover_cluster()
+            );
+            cx.report(Report::CannotContend(why));
             self.empty_at = Some(cx.node.replica().position());
         }
         self.drive_selection(cx, Input::Opened { wwid, log, claims });

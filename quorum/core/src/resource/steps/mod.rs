@@ -132,8 +132,9 @@ impl Runner {
 fn timeout_failure(held: &HeldOrder) -> Option<(String, FailureCause)> {
     match held.id.step {
         Step::Disks => {
-            let why = "its disks were not reserved in time; see `qctl events`";
-            Some((why.to_owned(), FailureCause::Resource))
+            let events = quorum_advice::Step::events();
+            let why = format!("its disks were not reserved in time; see `{events}`");
+            Some((why, FailureCause::Resource))
         }
         Step::Files => {
             let paths = held.paths.join(", ");

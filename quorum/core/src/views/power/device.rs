@@ -1,6 +1,7 @@
 //! Power devices, and the syntax in which operators type them and the database stores them.
 
 use crate::views::check_name;
+use quorum_advice::Step;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
@@ -200,8 +201,9 @@ fn check_parameter(name: &str, value: &str) -> Result<(), String> {
     }
     if is_credential(&name) {
         return Err(format!(
-            "would be readable in the cluster's log. Store it with qctl secret set NAME, and \
-             write {name}=secret:NAME"
+            "would be readable in the cluster's log. Store it with {}, and write \
+             {name}=secret:NAME",
+            Step::set_secret("NAME")
         ));
     }
     let is_stripped = |c: char| c.is_whitespace() || c == '"' || c == '\'';

@@ -67,8 +67,8 @@ impl Replication {
         let number = cx.node.views().nodes.get(node)?.number;
         let stake = self.report(number, group)?.at_stake.as_ref()?;
         let what = format!(
-            "the copy of {group} on {node} {stake}. It would be discarded, and whatever only it has \
-             would be permanently lost"
+            "the copy of {group} on {node} {stake}. It would be discarded, and whatever only it \
+             has would be permanently lost"
         );
         Some(Problem {
             next: "save that copy first".into(),

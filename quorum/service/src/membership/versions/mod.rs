@@ -173,7 +173,7 @@ pub(crate) fn stop_in_earlier_cluster(cx: &mut Context) {
          support. Next: {}",
         cx.name_of(node),
         cx.node.views().cluster.level,
-        level_migration::NEXT_STEP
+        level_migration::next_step()
     );
     // `qctl events` needs a running service.
     let _closed = writeln!(std::io::stderr(), "error: {text}");

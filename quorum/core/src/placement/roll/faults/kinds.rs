@@ -3,6 +3,7 @@
 use crate::placement::Obstacle;
 use crate::views::Views;
 use crate::views::roll::{Roll, Turn};
+use quorum_advice::Step;
 use std::fmt;
 
 /// A reason why a node cannot enter its next stage.
@@ -148,13 +149,13 @@ impl fmt::Display for Fault {
                 f,
                 "{group} is strict, and would take no writes with one copy"
             ),
-            Self::GroupHeld(group) => write!(f, "{group} is held (qctl group unhold {group})"),
+            Self::GroupHeld(group) => write!(f, "{group} is held ({})", Step::unhold_group(group)),
             Self::GroupPresent(group) => write!(f, "{group} has not left yet"),
             Self::CannotReturn(group, why) => {
                 write!(f, "{group} cannot go back, because the node {why}")
             }
-            Self::ClusterHeld => f.write_str("the cluster is held (qctl cluster unhold)"),
-            Self::ClusterStopped => f.write_str("the cluster is stopped (qctl cluster start)"),
+            Self::ClusterHeld => write!(f, "the cluster is held ({})", Step::unhold_cluster()),
+            Self::ClusterStopped => write!(f, "the cluster is stopped ({})", Step::start_cluster()),
             Self::DisksChanging => f.write_str("the quorum disks or their owner are changing"),
             Self::NoQuorum(node) => write!(f, "there would be no quorum without {node}"),
             Self::OwnsDisk => f.write_str("no other node has taken the quorum disk yet"),
