@@ -1,5 +1,6 @@
 //! Tests of the whole command line, which includes the toolkit's.
 
+mod advice;
 mod reference;
 
 use super::{Cli, Full};

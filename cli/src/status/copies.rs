@@ -171,7 +171,7 @@ pub(crate) fn watch_initial_sync(
         });
         let line = |copy: &DataCopy| match (copy.state.as_str(), copy.stale_ms) {
             ("stale", None)
-                if copy.percent.is_none() && copy.why.as_deref().is_none_or(is_empty_copy) =>
+                if copy.percent.is_none() && (copy.awaits_data || copy.why.is_none()) =>
             {
                 format!("the copy on {} is waiting for its initial sync", copy.node)
             }
@@ -205,9 +205,4 @@ impl<R: Report> Report for WithCopies<R> {
         self.0.text(page)?;
         self.1.write_section(Layout::full(), page)
     }
-}
-
-/// Returns whether the `why` of a copy, which nodes exchange as text, says that it has no data.
-fn is_empty_copy(why: &str) -> bool {
-    why.contains("empty")
 }

@@ -92,7 +92,7 @@ impl CapturedOutput {
             group.is_some_and(|group| {
                 let resource = group.resources.get(&output.resource);
                 let is_failed = resource.is_some_and(|one| {
-                    one.state == "failed" || output.from_check && one.check_failure().is_some()
+                    one.state == "failed" || output.from_check && one.check_failure.is_some()
                 });
                 is_failed || group.why.contains(&format!(" {}: ", output.resource))
             })

@@ -136,7 +136,7 @@ fn is_wrong(row: &Row<'_>) -> bool {
                     || group
                         .resources
                         .values()
-                        .any(|one| one.job_failure().is_some()))
+                        .any(|one| one.job_failure.is_some()))
         }
     }
 }

@@ -49,7 +49,7 @@ pub(super) fn stands_out(instance: &Group, parent: &ParentGroup) -> bool {
     instance.state != if parent.wanted { "online" } else { "stopped" }
         || instance.held
         || failed_resource_name(instance).is_some()
-        || resources.any(|one| has_warning(one) || one.check_failure().is_some())
+        || resources.any(|one| has_warning(one) || one.check_failure.is_some())
 }
 
 /// Reads a parent's resources from the database `values`, since its instances may run older ones.
@@ -76,6 +76,8 @@ pub(crate) fn parent_resources(
             kind: kind.clone(),
             state: if is_online { "online" } else { "offline" }.to_owned(),
             why: None,
+            check_failure: None,
+            job_failure: None,
             parameters: parameters
                 .map(|(key, value)| (key.to_owned(), value.clone()))
                 .collect(),

@@ -396,7 +396,7 @@ fn has_failing_check(group: &Group) -> bool {
     group
         .resources
         .values()
-        .any(|one| one.check_failure().is_some())
+        .any(|one| one.check_failure.is_some())
 }
 
 /// Returns whether a running resource has a warning. A message that the resource's own command

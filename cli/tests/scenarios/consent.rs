@@ -1,8 +1,11 @@
 //! Commands on nodes that are cut off or evicted.
 
+use crate::curl::unix_socket_request;
+use crate::fixtures::access::post;
 use crate::fixtures::secrets::{files_with, set, wait_for_only_value};
 use crate::namespace::{run_in_namespace, shell};
 use crate::world::{World, until, use_default_profile};
+use serde_json::{Value, json};
 
 fn wait_for_status(world: &World, host: &str, words: &str) -> String {
     until(words, || {
@@ -106,6 +109,38 @@ fn a_request_for_confirmation_names_its_state() {
     }
     let line = confirmation("node evict b", "b is offline");
     world.run_line("a", &line).done();
+}
+
+#[test]
+fn an_http_error_has_its_consent_and_its_commands_as_fields() {
+    let world = World::cluster(&["a"]);
+    world.run_line("a", "group create web -- sleep 1000").done();
+
+    let send =
+        |path: &str, body: Value| post(with_token(&world, &token, path), &body.to_string()).json();
+
+    let refused = send("/v1/groups/web/delete", json!({}), 409);
+    let consent = &refused["error"]["consent"];
+    let risk = consent["risk"].as_str().unwrap();
+    assert!(
+        risk.contains("deleted") && !risk.contains("--yes"),
+        "{refused}"
+    );
+    let plan = send("/v1/dry-run/groups/web/delete", json!({}), 200);
+    assert_eq!(plan["premise"], consent["premise"]);
+
+    world.run_line("a", "group hold web").done();
+    let held = &send("/v1/groups/web/stop", json!({}), 409)["error"];
+    assert_eq!(held["commands"], json!(["qctl group unhold web"]));
+    assert_eq!(held["consent"], Value::Null);
+    world.run_line("a", "group unhold web").done();
+
+    let premise = &send("/v1/groups/web/delete", json!({}), 409)["error"]["consent"]["premise"];
+    let confirmed = json!({"yes": true, "if": premise["token"].as_str().unwrap()});
+    assert_eq!(
+        send("/v1/groups/web/delete", confirmed, 200)["changed"],
+        true
+    );
 }
 
 #[test]

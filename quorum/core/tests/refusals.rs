@@ -4,6 +4,7 @@ use minicbor::{Decode, Encode};
 use quorum_core::database::{Refusal, RefusalKind};
 use quorum_core::node::compat::typed_refusal;
 use quorum_core::wire::to_bytes;
+use quorum_core::{Step, advice};
 
 /// A refusal as 0.1.6 stores and sends it.
 #[derive(PartialEq, Eq, Debug, Encode, Decode)]
@@ -96,4 +97,23 @@ fn the_text_of_a_refusal_with_a_kind_decides_nothing() {
         let received = typed_refusal(minicbor::decode(&to_bytes(&refusal)).unwrap());
         assert_eq!(received, refusal);
     }
+}
+
+#[test]
+fn steps_survive_the_wire_in_their_order_and_within_a_limit() {
+    let (stop, start) = (Step::stop_group("web"), Step::start_group("db"));
+    let inner = advice!("then {}", start.clone());
+    let refusal = Refusal::new(107, advice!("run {}, {}", stop.clone(), inner));
+    let received: Refusal = minicbor::decode(&to_bytes(&refusal.cut())).unwrap();
+    assert_eq!(
+        received.text,
+        "run qctl group stop web, then qctl group start db"
+    );
+    assert_eq!(received.steps(), [stop.clone(), start]);
+    let text = received.text.clone();
+    assert_eq!(to_bytes(&received.into_plain()), to_bytes(&released(&text)));
+
+    let long = Step::set_group("web", "x".repeat(Refusal::TEXT_BYTES_MAX));
+    let refusal = Refusal::new(107, advice!("{}, or {}", stop.clone(), long));
+    assert_eq!(refusal.cut().steps(), [stop]);
 }

@@ -191,25 +191,6 @@ fn a_field_of_a_later_version_is_skipped() {
 }
 
 #[test]
-fn readers_cannot_mistake_a_services_words_for_a_fact() {
-    let sent = |text: &str| Remark::Text(text.into()).document_text();
-    let failing = Remark::CheckFailing("its job is running".into()).document_text();
-    assert_eq!(
-        failing,
-        "its health check is failing: \"its job is running\""
-    );
-    assert_eq!(sent("mail queue: 3 messages"), "mail queue: 3 messages");
-    for text in [
-        "mail queue: its job is running",
-        "its health check is failing: mirror 2",
-        "waiting for its health check: mirror 2",
-    ] {
-        let quoted = sent(text);
-        assert_eq!(quoted, format!("\"{text}\""));
-    }
-}
-
-#[test]
 fn notices_and_gaps_reach_the_planner() {
     let mut node = node();
     let notices = [(("vm".to_owned(), Notice::Fault), "why".to_owned())];

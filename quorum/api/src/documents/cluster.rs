@@ -70,14 +70,6 @@ extensible!(
     }
 );
 
-impl Status {
-    /// The problem reported by a node that is catching up. The node knows the owner, but its
-    /// replica has been behind ever since the service started.
-    #[doc(hidden)]
-    pub const BEHIND: &str =
-        "this machine has not caught up with the cluster yet, and may show an earlier state";
-}
-
 /// A hold on all groups.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Hold {
@@ -214,14 +206,14 @@ pub struct Resource {
     pub state: String,
     /// The cause if the resource has failed; otherwise its latest progress message.
     pub why: Option<String>,
+    /// Why its health check is failing, while the resource is still online.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check_failure: Option<String>,
+    /// Why the job of an online timer has failed or will not run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job_failure: Option<String>,
     /// The type-specific parameters.
     pub parameters: BTreeMap<String, String>,
-}
-
-impl Group {
-    /// The text in `why` before the groups that a failover would displace.
-    #[doc(hidden)]
-    pub const DISPLACES: &str = "; a failover would displace ";
 }
 
 impl Resource {
@@ -329,32 +321,7 @@ impl Status {
     /// groups and nodes.
     #[must_use]
     pub fn is_behind(&self) -> bool {
-        self.problems.iter().any(|problem| problem == Self::BEHIND)
-    }
-}
-
-impl Group {
-    /// Returns whether a failover of this group would displace others.
-    #[must_use]
-    pub fn failover_displaces(&self) -> bool {
-        self.why.contains(Self::DISPLACES)
-    }
-}
-
-impl Resource {
-    /// Returns why the resource's health check is failing, while the resource is still online.
-    #[must_use]
-    pub fn check_failure(&self) -> Option<&str> {
-        let why = self.why.as_deref().filter(|_| self.state == "online")?;
-        why.strip_prefix(quorum_core::health_check::FAILING_PREFIX)
-    }
-
-    /// Returns why the job of an online timer has failed or will not run.
-    #[must_use]
-    pub fn job_failure(&self) -> Option<&str> {
-        use quorum_core::kinds::{NO_RUN_PREFIX, RUN_FAILED_PREFIX, TypeFacts};
-        let is_online_timer = self.state == "online" && TypeFacts::of(&self.kind).is_timer();
-        let why = self.why.as_deref().filter(|_| is_online_timer)?;
-        (why.starts_with(RUN_FAILED_PREFIX) || why.starts_with(NO_RUN_PREFIX)).then_some(why)
+        let behind = quorum_core::conditions::Kind::Behind.name();
+        self.conditions.iter().any(|one| one.kind == behind)
     }
 }

@@ -34,6 +34,9 @@ extensible!(
         pub left_ms: Option<u64>,
         /// What the copy is doing, or why it is not catching up.
         pub why: Option<String>,
+        /// Whether the copy is empty or incomplete, and `why` has nothing else to report.
+        #[serde(default)]
+        pub awaits_data: bool,
         /// How many bytes of the primary's log a connected standby has yet to replay.
         pub lag_bytes: Option<u64>,
         /// The timeline of a PostgreSQL copy.

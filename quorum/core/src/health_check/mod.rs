@@ -20,7 +20,7 @@ use quorum_protocol::health_check::Limits;
 use std::time::Duration;
 
 /// The prefix of an online resource's status message while its check fails.
-pub const FAILING_PREFIX: &str = "its health check is failing: ";
+pub(crate) const FAILING_PREFIX: &str = "its health check is failing: ";
 
 /// The prefix of a started resource's status message before its check has passed.
 pub(crate) const WAITING_PREFIX: &str = "waiting for its health check: ";

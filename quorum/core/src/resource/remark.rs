@@ -2,14 +2,12 @@
 
 use super::{Spec, State};
 use crate::health_check::{FAILING_PREFIX, WAITING_PREFIX};
-use crate::kinds::{NO_RUN_PREFIX, RUN_FAILED_PREFIX, TypeFacts};
+use crate::kinds::TypeFacts;
 use crate::migration::Verdict;
 use crate::migration::group_of_side;
+use crate::node::compat::JOB_RUNNING;
 use minicbor::{Decode, Encode};
 use std::fmt;
-
-/// The end of a timer's message while its job is running.
-pub(crate) const JOB_RUNNING: &str = "its job is running";
 
 /// A resource's latest message. Decisions depend on the variant, never on a text.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
@@ -76,43 +74,5 @@ impl Remark {
             .map(Self::Verdict)
             .or_else(|| is_timer.then(|| Job::of(text))?.map(Self::Job));
         fact.unwrap_or_else(|| Self::Text(text.to_owned()))
-    }
-
-    /// Returns the text for a status document. A message that its readers would mistake for a fact
-    /// is put in quotation marks.
-    #[must_use]
-    pub fn document_text(&self) -> String {
-        match self {
-            Self::Text(text) => quote(text),
-            Self::CheckAwaited(why) => Self::CheckAwaited(quote(why)).to_string(),
-            Self::CheckFailing(why) => Self::CheckFailing(quote(why)).to_string(),
-            Self::Job(_) | Self::Verdict(_) => self.to_string(),
-        }
-    }
-}
-
-fn quote(text: &str) -> String {
-    let prefixes = [
-        WAITING_PREFIX,
-        FAILING_PREFIX,
-        RUN_FAILED_PREFIX,
-        NO_RUN_PREFIX,
-    ];
-    let reads_like_a_fact =
-        text.ends_with(JOB_RUNNING) || prefixes.iter().any(|prefix| text.starts_with(prefix));
-    let mark = if reads_like_a_fact { "\"" } else { "" };
-    format!("{mark}{text}{mark}")
-}
-
-impl Job {
-    /// Parses the message of a timer's worker.
-    fn of(text: &str) -> Option<Self> {
-        let before = text.strip_suffix(JOB_RUNNING);
-        let why = before.map_or(text, |rest| rest.strip_suffix("; ").unwrap_or(rest));
-        let has_failed = why.starts_with(RUN_FAILED_PREFIX) || why.starts_with(NO_RUN_PREFIX);
-        (has_failed || text == JOB_RUNNING).then(|| Self {
-            is_running: before.is_some(),
-            failure: has_failed.then(|| why.to_owned()),
-        })
     }
 }

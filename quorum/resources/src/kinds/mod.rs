@@ -52,7 +52,6 @@ mod updates;
 pub mod vm;
 mod volume_group;
 pub mod worker;
-mod worker_texts;
 
 pub use command::{COMMAND, argv, notifies};
 pub use data_disks::*;
@@ -68,7 +67,6 @@ pub use type_info::{ParameterInfo, ResourceTypeInfo};
 pub use unit::stamp::last_run_s;
 pub use unit::stray::probe_service;
 pub use updates::ParameterUpdates;
-pub use worker_texts::{GuestRemark, describe_exit, is_process_exit};
 
 pub use quorum_host::{Outcome, Trouble};
 use serde::{Deserialize, Serialize};

@@ -149,7 +149,10 @@ impl GroupStatus {
                 facts.stopped_main = Some(one.name.clone());
             }
             if !failover.displaces.is_empty() {
-                why = format!("{why}{}{}", Group::DISPLACES, failover.displaces.join(", "));
+                why = format!(
+                    "{why}; a failover would displace {}",
+                    failover.displaces.join(", ")
+                );
                 facts.displaces = failover.displaces;
             }
         }
@@ -307,7 +310,7 @@ fn discard_last_report(planned: &State, resources: &mut BTreeMap<String, Resourc
     for one in resources.values_mut() {
         if ["online", "starting", "stopping"].contains(&one.state.as_str()) {
             state.clone_into(&mut one.state);
-            one.why = None;
+            (one.why, one.check_failure, one.job_failure) = (None, None, None);
         }
     }
 }

@@ -125,8 +125,15 @@ impl<'a> Resources<'a> {
             kind: resource.kind.clone(),
             state: word.to_owned(),
             why: why
-                .or_else(|| message.map(Remark::document_text))
+                .or_else(|| message.map(Remark::to_string))
                 .or_else(warning),
+            check_failure: self
+                .report
+                .and_then(|one| one.check_failure(resource))
+                .map(str::to_owned),
+            job_failure: self
+                .report
+                .and_then(|one| one.job(resource)?.failure.clone()),
             parameters: resource.parameters.clone(),
         }
     }

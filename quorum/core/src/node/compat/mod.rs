@@ -1,7 +1,10 @@
 //! Recovers facts from the messages of version 0.1.6, whose nodes and workers send them as text.
 //!
-//! No other code decides anything from the wording of this program's own messages.
+//! Everywhere else, a decision depends on a field, and never on the wording of a message.
 
 mod refusals;
+mod workers;
 
 pub use refusals::typed_refusal;
+pub(crate) use workers::JOB_RUNNING;
+pub use workers::{GuestRemark, MOVED_LIVE, describe_exit, describe_progress, is_process_exit};

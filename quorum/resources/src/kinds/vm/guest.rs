@@ -1,6 +1,5 @@
 //! The guest resource: boots or resumes the guest, checks it, and stops it.
 
-use super::MOVED_LIVE;
 use super::Machine;
 use super::briefing::Briefing;
 use super::census::GuestUuidCache;
@@ -21,6 +20,7 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::guest::boot_digest;
 use quorum_core::migration::{MIGRATION_ID_PARAMETER, Verdict};
+use quorum_core::node::compat::MOVED_LIVE;
 use std::path::Path;
 use std::thread::{Builder, sleep};
 use std::time::{Duration, SystemTime};

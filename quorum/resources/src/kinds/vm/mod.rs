@@ -64,7 +64,6 @@ mod tunnel;
 mod virsh;
 mod xml;
 
-pub use crate::kinds::worker_texts::MOVED_LIVE;
 pub use census::GuestUuidCache;
 pub use conflicts::{ImageOwners, check_not_outdated};
 pub(super) use declaration::DECLARATION;

@@ -1,7 +1,7 @@
 //! The conditions of a node. "This machine" is the node that responds.
 
 use super::{Condition, Details};
-use quorum_api::documents::Status;
+
 use quorum_core::conditions::{Kind, Subject};
 use serde::Serialize;
 
@@ -199,7 +199,10 @@ impl NodeDetails {
                  node, because it may be a clone. If the original machine is off and will stay \
                  off: qctl cluster start --alone"
             ),
-            Self::Behind => Status::BEHIND.to_owned(),
+            Self::Behind => {
+                "this machine has not caught up with the cluster yet, and may show an earlier state"
+                    .to_owned()
+            }
             Self::Offline => format!("{name} is offline"),
             Self::Excluded => format!("{name} is offline and was excluded from a recovery"),
             Self::Outdated => {

@@ -99,9 +99,12 @@ impl Replication {
             CopyState::Stale => "stale",
             CopyState::Unknown => "unknown",
         };
+        let why = offline.or(report.trouble).or(report.doing);
+        let why = why.or(report.flaw).or(doubt);
         let copy = DataCopy::from(Fields::<DataCopy> {
             lag_bytes: leader.and_then(|leader| leader.lags.get(&node.name).copied()),
             timeline: report.timeline,
+            awaits_data: lacks.is_some() && why.is_none(),
             asynchronous: group.replication.is_asynchronous(&node.name) && !is_named,
             faults,
             warnings,
@@ -113,12 +116,7 @@ impl Replication {
             stale_ms: since.map(|since| clock().clock.wall_ms.saturating_sub(since)),
             percent: report.percent,
             left_ms: report.left_s.map(|seconds| seconds.saturating_mul(1000)),
-            why: offline
-                .or(report.trouble)
-                .or(report.doing)
-                .or(report.flaw)
-                .or(doubt)
-                .or(lacks),
+            why: why.or(lacks),
         });
         (copy, state)
     }

@@ -24,11 +24,11 @@ use quorum_api::extensible::Fields;
 use quorum_core::foreign_guests::{missing_from, sighted_guests};
 use quorum_core::guest::Notice;
 use quorum_core::migration::{Stage, Step, group_of_side};
+use quorum_core::node::compat::GuestRemark;
 use quorum_core::node::{Endpoint, Node};
 use quorum_core::placement::{Facts, used_capacity};
 use quorum_core::resource::ResourceUpdate;
 use quorum_core::views::{self, Group, Size, Subset};
-use quorum_resources::kinds::GuestRemark;
 use std::collections::BTreeMap;
 
 /// Memory reserved for the host, in MiB, in addition to a sixteenth of its total.

@@ -9,9 +9,10 @@ use super::units::tag_of;
 use super::{LastOrder, MonitorEvent, STOP_TIMED_OUT, Supervisor, TrackedUnit};
 use quorum_arbiter::host::now;
 use quorum_core::ids::Position;
+use quorum_core::node::compat::describe_exit;
 use quorum_core::resource::ResourceUpdate;
 use quorum_core::views::Content;
-use quorum_resources::kinds::{CANNOT_RUN_HERE, describe_exit};
+use quorum_resources::kinds::CANNOT_RUN_HERE;
 use quorum_resources::monitor::{State as MonitorState, Status};
 use std::path::Path;
 

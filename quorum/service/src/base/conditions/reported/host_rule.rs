@@ -63,7 +63,7 @@ impl Describe for Fault {
             BrokenRule::ImportScan => format!("systemctl disable zfs-import-scan   (on {node})"),
             BrokenRule::NoHostId => format!("zgenhostid   (on {node})"),
             BrokenRule::PoolSuspended => {
-                format!("qctl node drain {node}, and reboot it. Never run `zpool clear` there")
+                format!("qctl node pause {node}, and reboot it. Never run `zpool clear` there")
             }
         }
     }

@@ -3,11 +3,15 @@
 //! An update has only a text, and a worker keeps running while its service is upgraded.
 //! The recognised parts of these texts therefore cannot change.
 
-use quorum_core::migration::Verdict;
+use crate::kinds::{NO_RUN_PREFIX, RUN_FAILED_PREFIX};
+use crate::migration::Verdict;
+use crate::resource::Job;
 use std::time::Duration;
 
 /// The prefix of a guest's status remark after a live migration.
 pub const MOVED_LIVE: &str = "moved here live";
+/// The end of a timer's message while its job is running.
+pub(crate) const JOB_RUNNING: &str = "its job is running";
 const AFTER_SECONDS: &str = " s, ";
 const KILLED: &str = "it was killed by signal";
 const EXITED: &str = "it exited with status";
@@ -48,7 +52,8 @@ impl GuestRemark {
 }
 
 /// Returns the text of a [`GuestRemark::Progress`].
-pub(crate) fn describe_progress(elapsed: Duration, details: &str) -> String {
+#[must_use]
+pub fn describe_progress(elapsed: Duration, details: &str) -> String {
     format!("{}{AFTER_SECONDS}{details}", elapsed.as_secs())
 }
 
@@ -66,4 +71,17 @@ pub fn describe_exit(status: u8) -> String {
 #[must_use]
 pub fn is_process_exit(why: &str) -> bool {
     why.starts_with(KILLED) || why.starts_with(EXITED)
+}
+
+impl Job {
+    /// Parses the message of a timer's worker.
+    pub(crate) fn of(text: &str) -> Option<Self> {
+        let before = text.strip_suffix(JOB_RUNNING);
+        let why = before.map_or(text, |rest| rest.strip_suffix("; ").unwrap_or(rest));
+        let has_failed = why.starts_with(RUN_FAILED_PREFIX) || why.starts_with(NO_RUN_PREFIX);
+        (has_failed || text == JOB_RUNNING).then(|| Self {
+            is_running: before.is_some(),
+            failure: has_failed.then(|| why.to_owned()),
+        })
+    }
 }
