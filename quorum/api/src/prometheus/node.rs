@@ -216,7 +216,6 @@ mod tests {
     #[test]
     fn a_copy_has_only_the_metrics_that_are_known() {
         let copy = DataCopy {
-            awaits_data: false,
             group: "db".into(),
             node: "b".into(),
             state: "current".into(),

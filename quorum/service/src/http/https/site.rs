@@ -5,6 +5,7 @@ use hyper::header::{HOST, ORIGIN};
 use hyper::http::uri::Authority;
 use hyper::{HeaderMap, StatusCode};
 use quorum_api::admin::Problem;
+use quorum_core::Advice;
 use quorum_core::change::code;
 
 /// Checks that `Host` names this node, and that any `Origin` matches it. `is_ours` validates a host
@@ -53,7 +54,7 @@ fn cross_site_error() -> Refusal {
     )
 }
 
-pub(super) fn forbidden(what: impl Into<String>, next: &str) -> Refusal {
+pub(super) fn forbidden(what: impl Into<Advice>, next: &str) -> Refusal {
     Refusal::new(
         StatusCode::FORBIDDEN,
         Problem::new(code::REFUSED, what, next),

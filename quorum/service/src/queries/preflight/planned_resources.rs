@@ -8,6 +8,7 @@ pub(super) mod links;
 pub(super) mod roll_programs;
 
 use quorum_api::admin::Problem;
+use quorum_core::Advice;
 use quorum_core::change::{NewResource, Setting, Verb, code};
 use quorum_core::database::Value;
 use quorum_core::fencing::FencingMethod;
@@ -520,7 +521,7 @@ fn is_provided_by_group(name: &str, all: &Kinds<'_>) -> bool {
     false
 }
 
-fn resource_refusal(name: &str, why: &str, next: impl Into<String>) -> Problem {
+fn resource_refusal(name: &str, why: &str, next: impl Into<Advice>) -> Problem {
     Problem::new(code::REFUSED, format!("{name}: {why}"), next)
 }
 
