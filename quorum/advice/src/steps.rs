@@ -118,6 +118,7 @@ steps! {
     roll_status() => "roll status";
     halt_roll() => "roll halt";
     cancel_roll() => "roll cancel";
+    roll_help() => "roll --help";
     start_roll_help() => "roll start --help";
 
     list_config() => "config list";

@@ -82,6 +82,7 @@ impl Validator<'_> {
                 Some("groups") => Step::group_help(),
                 Some("networks") => Step::network_help(),
                 Some("nodes") => Step::node_help(),
+                Some("roll") => Step::roll_help(),
                 Some("witnesses") => Step::witness_help(),
                 _ => Step::help(),
             };
