@@ -72,6 +72,11 @@ steps! {
     move_log_to(disk) => "cluster disk {disk}";
     replace_quorum_disk(old, disk) => "cluster disk replace {old} {disk}";
     cluster_help() => "cluster --help";
+    cancel_queued() => "cluster cancel";
+    list_quorum_disks() => "cluster disk list";
+    invite() => "cluster invite";
+    join() => "cluster join";
+    set_cluster_help() => "cluster set --help";
 
     show_group(group) => "group show {group}";
     start_group(group) => "group start {group}";
@@ -90,8 +95,12 @@ steps! {
     release_group_confirmed(group, node) => "group release {group} --node {node} --yes";
     forget_disks_confirmed(group, wwids) => "group forget-disk {group} {wwids} --yes";
     group_help() => "group --help";
+    list_groups() => "group list";
 
     set_resource(group, resource, setting) => "resource set {group}.{resource} {setting}";
+    clear_resource(group, resource) => "resource clear {group}.{resource}";
+    list_kinds() => "resource kinds";
+    show_kind(kind) => "resource kinds {kind}";
 
     list_nodes() => "node list";
     set_node(node, setting) => "node set {node} {setting}";
@@ -109,6 +118,11 @@ steps! {
     test_watchdog(node) => "node watchdog test {node}";
     remove_watchdog(node) => "node watchdog remove {node}";
     node_help() => "node --help";
+    evict_node(node) => "node evict {node}";
+    leave_here() => "node leave";
+    list_power_devices_of(node) => "node power list {node}";
+    add_power_device_help() => "node power add --help";
+    fence_help() => "node fence --help";
 
     set_network(network, setting) => "network set {network} {setting}";
     network_help() => "network --help";
@@ -123,11 +137,18 @@ steps! {
 
     list_config() => "config list";
     apply_config() => "config apply FILE";
+    export_config() => "config export";
 
     list_secrets() => "secret list";
     set_secret(secret) => "secret set {secret}";
+    set_secret_help() => "secret set --help";
 
     list_disks() => "disk list";
     show_disk(disk) => "disk show {disk}";
     clear_keys_help() => "disk pr clear --help";
+
+    list_tokens() => "access list";
+    revoke_token(token) => "access revoke {token}";
+    open_access_help() => "access open --help";
+    grant_token_help() => "access grant --help";
 }

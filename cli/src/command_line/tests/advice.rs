@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 /// Returns a value for a step's argument.
 fn example_argument(name: &str) -> &'static str {
     match name {
-        "group" | "resource" | "network" | "secret" => "web",
+        "group" | "resource" | "network" | "secret" | "token" | "kind" => "web",
         "node" => "b",
         "disk" | "old" => "/dev/sdb",
         "wwids" => "t10.LIO-ORG disk's name",

@@ -23,6 +23,7 @@ use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::code;
 use quorum_core::membership::Role;
+use quorum_core::{Step, advice};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -240,7 +241,7 @@ impl Disks {
     fn on_quorum_disk_return(&mut self, cx: &mut Context) {
         let outage = std::mem::take(&mut self.outage);
         if let Some(ask) = outage.pending {
-            let next = "qctl events   (shows why the disk has no owner)";
+            let next = advice!("{}   (shows why the disk has no owner)", Step::events());
             let what =
                 "the quorum disk is responding, so this machine will acquire it automatically";
             return ask.reply.fail(Problem::new(code::REFUSED, what, next));

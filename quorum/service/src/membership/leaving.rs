@@ -20,6 +20,7 @@ use quorum_core::coordination::Failure;
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
 use quorum_core::views::Views;
+use quorum_core::{Step, advice};
 use quorum_net::files;
 use quorum_net::identity::Identity;
 use quorum_net::seat::Seat;
@@ -180,7 +181,11 @@ fn forget_refusal(cx: &mut Context) -> Option<Problem> {
     let role = cx.node.role(now());
     let has_a_seat = matches!(role, Role::Member { .. } | Role::Owner { .. });
     if has_a_seat && !is_out {
-        let next = "qctl status; to leave the cluster: qctl node leave";
+        let next = advice!(
+            "{}; to leave the cluster: {}",
+            Step::status(),
+            Step::leave_here()
+        );
         return Some(Problem::new(code::REFUSED, belongs, next));
     }
     if role != Role::Seeking {
@@ -275,9 +280,11 @@ pub(crate) fn evicted_error(cx: &Context) -> Problem {
     let cluster = &cx.seat.name;
     let what = format!("the other nodes report that this machine is no longer a node of {cluster}");
     let own = &cx.seat.own_name;
-    let next = format!(
-        "on one of those nodes: qctl cluster invite; then on this machine: qctl cluster join. If \
-         they list {own} as offline, invite with --replaces {own}"
+    let next = advice!(
+        "on one of those nodes: {}; then on this machine: {}. If they list {own} as offline, \
+         invite with --replaces {own}",
+        Step::invite(),
+        Step::join()
     );
     Problem::new(code::REFUSED, what, next)
 }

@@ -18,6 +18,7 @@ use quorum_core::membership::Role;
 use quorum_core::node::Message;
 use quorum_core::power::Method;
 use quorum_core::views::{Group, Views};
+use quorum_core::{Step, advice};
 use std::time::Duration;
 
 /// Time limit of one agent. An IPMI controller that does not respond costs 20 s.
@@ -104,7 +105,10 @@ pub(crate) fn finish(cx: &mut Context, ask: Ask, node: &str, verb: Verb, outcome
         None => Problem::new(
             Exit::TimedOut.code(),
             format!("the check of the power device of {node} did not finish in time"),
-            "check qctl status and the device's address, then repeat the command",
+            advice!(
+                "check {} and the device's address, then repeat the command",
+                Step::status()
+            ),
         ),
         Some((prober, Err(why))) => Problem::new(
             code::REFUSED,

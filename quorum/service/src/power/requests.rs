@@ -8,6 +8,7 @@ use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
 use quorum_api::requests::{AddPower, FenceMode, FenceNode, RemovePower};
 use quorum_arbiter::host::now;
+use quorum_core::Step;
 use quorum_core::change::{Verb, code};
 use quorum_core::power::Method;
 
@@ -33,7 +34,7 @@ pub(crate) fn add(
     }
     // The owner validates this too, but a literal password must not leave this node.
     Method::parse(&words)
-        .map_err(|why| Problem::new(code::USAGE, why, "qctl node power add --help"))?;
+        .map_err(|why| Problem::new(code::USAGE, why, Step::add_power_device_help()))?;
     Ok((
         Verb::AddPowerMethod {
             node,
@@ -78,7 +79,7 @@ pub(crate) fn fence(cx: &Context, ask: &Ask) -> ParsedChange {
         _ => Err(Problem::new(
             code::USAGE,
             "only a test can name a method",
-            "qctl node fence --help",
+            Step::fence_help(),
         )),
     }
 }
@@ -107,6 +108,6 @@ pub(crate) fn failure(cx: &Context, node: &str) -> Option<Problem> {
     Some(Problem::new(
         Exit::No.code(),
         what,
-        format!("qctl node power list {node}"),
+        Step::list_power_devices_of(node),
     ))
 }

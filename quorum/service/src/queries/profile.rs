@@ -22,6 +22,7 @@ use quorum_core::change::{Verb, code};
 use quorum_core::node::{ProfileChanges, profile_expiry_wait};
 use quorum_core::resource::GroupStage;
 use quorum_core::times::{Profile, Times};
+use quorum_core::{Step, advice};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -126,7 +127,7 @@ pub(crate) fn start(cx: &mut Context, queries: &mut PeerQueries, ask: Ask, reque
         );
         return ask
             .reply
-            .fail(Problem::new(code::USAGE, what, "qctl cluster set --help"));
+            .fail(Problem::new(code::USAGE, what, Step::set_cluster_help()));
     };
     let progress = cx.node.profile_progress(now());
     if progress.map(|one| one.to).or(cx.node.running_profile()) == Some(to) {
@@ -189,7 +190,7 @@ pub(crate) fn finish(
 fn risks(cx: &Context, to: Profile, outcome: Outcome) -> Result<Vec<String>, Problem> {
     let unreachable = |node: &str| {
         let what = format!("{node} does not reply, and every node must agree to another profile");
-        let next = format!("start {node}; if it is gone: qctl node evict {node}");
+        let next = advice!("start {node}; if it is gone: {}", Step::evict_node(node));
         Problem::new(code::REFUSED, what, next)
     };
     let replies = named_replies(cx, outcome);

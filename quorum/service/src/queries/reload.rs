@@ -19,6 +19,7 @@ use quorum_core::kinds::TypeFacts;
 use quorum_core::node::Message;
 use quorum_core::resource::{GroupStage, State, Unit};
 use quorum_core::views::Resource;
+use quorum_core::{Step, advice};
 use quorum_resources::kinds::unit;
 use quorum_resources::monitor::outside::signal_command;
 use std::path::Path;
@@ -57,7 +58,7 @@ fn node_of(cx: &Context, name: &str) -> Result<NodeNumber, Problem> {
         Problem::new(
             code::NO_SUCH,
             format!("group {name} does not exist"),
-            "qctl group list",
+            Step::list_groups(),
         )
     })?;
     if group.held {
@@ -75,7 +76,7 @@ fn refusal(group: &str, why: &str) -> Problem {
     Problem::new(
         code::REFUSED,
         format!("cannot reload {group}: {why}"),
-        format!("qctl why {group}"),
+        Step::why(group),
     )
 }
 
@@ -144,8 +145,9 @@ fn reload(
         return Err(problem);
     }
     if succeeded.is_empty() {
-        let next = format!(
-            "give a unit ExecReload= or a command reload_signal=HUP, or run: qctl group restart {group}"
+        let next = advice!(
+            "give a unit ExecReload= or a command reload_signal=HUP, or run: {}",
+            Step::restart_group(group)
         );
         return Err(Problem::new(
             code::REFUSED,
@@ -171,7 +173,7 @@ pub(crate) fn finish(cx: &Context, ask: Ask, group: &str, outcome: Outcome) {
     let result: Result<Reloaded, Problem> = reply.unwrap_or_else(|| {
         let what =
             format!("the reload of {group} did not finish in time, and may still be running");
-        let problem = Problem::new(Exit::TimedOut.code(), what, format!("qctl why {group}"));
+        let problem = Problem::new(Exit::TimedOut.code(), what, Step::why(group));
         Err(problem.with_outcome(admin::Outcome::Unknown))
     });
     let who = &ask.who.name;

@@ -26,6 +26,7 @@ use quorum_core::Instant;
 use quorum_core::change::{Verb, code};
 use quorum_core::database::{Database, Value};
 use quorum_core::views::check_name;
+use quorum_core::{Step, advice};
 use rustls::pki_types::ServerName;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -168,7 +169,7 @@ pub(crate) fn revoke_access(cx: &Context, request: RevokeAccess) -> ParsedChange
     let mut names = cx.node.replica().database().names_below(TOKENS_KEY);
     if cx.node.lease().acts(now()) && !names.any(|one| one == name) {
         let what = format!("token {name} does not exist");
-        return Err(Problem::new(code::NO_SUCH, what, "qctl access list"));
+        return Err(Problem::new(code::NO_SUCH, what, Step::list_tokens()));
     }
     let key = format!("{TOKENS_KEY}/{name}");
     Ok((Verb::DeleteConfig { key }, None))
@@ -180,7 +181,7 @@ pub(crate) fn close_access() -> ParsedChange {
 }
 
 pub(crate) fn open_access(cx: &Context, open: OpenAccess) -> ParsedChange {
-    let usage_error = |what: String| Problem::new(code::USAGE, what, "qctl access open --help");
+    let usage_error = |what: String| Problem::new(code::USAGE, what, Step::open_access_help());
     let networks = &cx.node.views().networks;
     if let Some(network) = open
         .network
@@ -226,7 +227,7 @@ pub(crate) fn grant_access(cx: &Context, grant: GrantAccess) -> ParsedChange {
         groups,
         for_ms,
     } = grant;
-    let usage_error = |what: String| Problem::new(code::USAGE, what, "qctl access grant --help");
+    let usage_error = |what: String| Problem::new(code::USAGE, what, Step::grant_token_help());
     check_name(&name).map_err(|why| usage_error(format!("the name of the token {why}")))?;
     let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     if sha256.len() != 64 || !sha256.bytes().all(is_digit) {
@@ -255,7 +256,10 @@ pub(crate) fn grant_access(cx: &Context, grant: GrantAccess) -> ParsedChange {
     };
     if let Some((_, token)) = present.iter().find(is_taken) {
         let name = &token.caller.name;
-        let next = format!("choose another name, or first run: qctl access revoke {name}");
+        let next = advice!(
+            "choose another name, or first run: {}",
+            Step::revoke_token(name)
+        );
         return Err(Problem::new(
             code::REFUSED,
             format!("token {name} already exists"),
@@ -267,7 +271,7 @@ pub(crate) fn grant_access(cx: &Context, grant: GrantAccess) -> ParsedChange {
         return Err(Problem::new(
             code::REFUSED,
             what,
-            "qctl access list, then revoke unused tokens",
+            advice!("{}, then revoke unused tokens", Step::list_tokens()),
         ));
     }
     let until_ms = for_ms.map_or(0, |for_ms| wall_ms.saturating_add(for_ms).max(1));

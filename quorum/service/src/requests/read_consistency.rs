@@ -22,6 +22,7 @@ use quorum_core::change::Verb;
 use quorum_core::node::Answer;
 use quorum_core::node::ServiceRequests;
 use quorum_core::update::Reached;
+use quorum_core::{Step, advice};
 use std::collections::BTreeMap;
 
 /// The exit code for a temporary failure.
@@ -119,7 +120,10 @@ fn held_request_error() -> Problem {
     Problem::new(
         EXIT_NOT_READY,
         "timed out waiting for an earlier change that is queued on this node; nothing was changed",
-        "qctl events   (reports the result of that change); then repeat the command",
+        advice!(
+            "{}   (reports the result of that change); then repeat the command",
+            Step::events()
+        ),
     )
 }
 
@@ -131,5 +135,9 @@ fn unconfirmed_read_error(answer: Option<Answer>) -> Problem {
         Some(Answer::Unknown { why }) => why,
     };
     let message = format!("cannot read the latest state: {why}");
-    Problem::new(EXIT_NOT_READY, message, "qctl status; or ask another node")
+    Problem::new(
+        EXIT_NOT_READY,
+        message,
+        advice!("{}; or ask another node", Step::status()),
+    )
 }

@@ -15,6 +15,7 @@ use quorum_api::documents::{GroupFacts, Plan};
 use quorum_api::requests::{
     GetEvents, GetWaiting, PlanNetworkFails, PlanNodeFails, Waits, WatchConfig,
 };
+use quorum_core::Step;
 use quorum_core::change::code;
 use quorum_core::history::is_history;
 use quorum_core::ids::Position;
@@ -188,7 +189,7 @@ fn node_failure_scenario(cx: &Context, plan: PlanNodeFails) -> Result<(String, W
         let names = cx.node.views().resolve_nodes(std::slice::from_ref(&node));
         if names.contains(&node) {
             let text = format!("no node has the label {node}");
-            return Err(Problem::new(code::NO_SUCH, text, "qctl node list"));
+            return Err(Problem::new(code::NO_SUCH, text, Step::list_nodes()));
         }
         let text = format!("{node} ({}) fails", names.join(", "));
         return Ok((text, WhatIf::NodeFails(node)));

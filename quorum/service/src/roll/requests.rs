@@ -6,6 +6,7 @@ use crate::base::{Context, clock};
 use crate::disks::hosting::Hosting;
 use quorum_api::admin::Problem;
 use quorum_api::requests::{CancelRoll, HaltRoll, RetryRoll, SkipInRoll, StartRoll, Terms};
+use quorum_core::Step;
 use quorum_core::change::{Verb, code};
 use quorum_core::roll::{Reboot, Spec};
 use serde_json::{Map, Value, json};
@@ -59,7 +60,7 @@ fn check_first_disk(cx: &Context, hosting: &Hosting) -> Result<(), Problem> {
         "only {} has a quorum disk so far, so its turn would stop the cluster",
         disk.host
     );
-    Err(Problem::new(code::REFUSED, what, "qctl cluster check"))
+    Err(Problem::new(code::REFUSED, what, Step::check_cluster()))
 }
 
 pub(crate) fn halt(_: HaltRoll) -> ParsedChange {

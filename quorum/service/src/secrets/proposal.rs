@@ -15,6 +15,7 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::change::{Verb, code};
 use quorum_core::secret::{self, SecretId};
+use quorum_core::{Step, advice};
 use std::time::Duration;
 
 /// How long a change waits for every member to store the value.
@@ -39,7 +40,7 @@ pub(crate) fn remove_change(request: RemoveSecret) -> ParsedChange {
 /// Validates the request. An unchanged value keeps its version, and any other gets a new one.
 fn parse(cx: &Context, ask: &Ask) -> Result<(SecretId, SecretValue), Problem> {
     let SetSecret { name, value, .. } = ask.read()?;
-    let invalid = |why: String| Problem::new(code::USAGE, why, "qctl secret set --help");
+    let invalid = |why: String| Problem::new(code::USAGE, why, Step::set_secret_help());
     let database = cx.node.replica().database();
     let random = quorum_net::random::bytes().map_err(|why| not_ready(why.to_string()))?;
     let new =
@@ -61,7 +62,7 @@ fn not_ready(why: String) -> Problem {
     Problem::new(
         Exit::NotReady.code(),
         why,
-        "check qctl status, then repeat the command",
+        advice!("check {}, then repeat the command", Step::status()),
     )
 }
 

@@ -8,6 +8,7 @@ use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{NodeWatchdog, RemoveWatchdog, SetWatchdog, TestWatchdog, Watchdogs};
+use quorum_core::Step;
 use quorum_core::change::{Setting, Verb, code};
 use quorum_core::fencing::FencingWait;
 use quorum_core::views::Views;
@@ -57,7 +58,7 @@ pub(crate) fn test(
 ) -> ParsedChange {
     if let Some(lack) = hosting.quorum_loss_without(cx, &node).filter(|_| yes) {
         let what = format!("resetting {node} now would stop every group: there is {lack}");
-        return Err(Problem::new(code::REFUSED, what, "qctl cluster disk list"));
+        return Err(Problem::new(code::REFUSED, what, Step::list_quorum_disks()));
     }
     let goal = Goal::Watchdog(node.clone());
     Ok((Verb::TestWatchdog { node, yes }, Some(goal)))

@@ -13,6 +13,7 @@ use quorum_core::Instant;
 use quorum_core::change::{Verb, code};
 use quorum_core::database::{Refusal, RefusalKind};
 use quorum_core::views::check_name;
+use quorum_core::{Step, advice};
 use quorum_net::comms::InvitedJoiner;
 use quorum_net::hosted::Roster;
 use quorum_net::hosted::{DiskName, HostKind};
@@ -73,7 +74,10 @@ impl Hosting {
         let cluster = &cx.node.views().cluster;
         if cluster.mode.as_deref() == Some("scsi2") {
             let what = "SCSI-2 mode supports only one quorum disk, so a witness would have no vote";
-            let next = "qctl config export   (to rebuild the cluster without a shared disk)";
+            let next = advice!(
+                "{}   (to rebuild the cluster without a shared disk)",
+                Step::export_config()
+            );
             return ask.reply.fail(Problem::new(code::REFUSED, what, next));
         }
         let addresses = record_port_addresses(&cx.seat);

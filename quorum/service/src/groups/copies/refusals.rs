@@ -8,6 +8,7 @@ use quorum_api::admin::Problem;
 use quorum_core::Instant;
 use quorum_core::change::{Verb, code};
 use quorum_core::database::Refusal;
+use quorum_core::{Step, advice};
 use std::time::Duration;
 
 /// A node reports a change of its copy within this time.
@@ -88,7 +89,10 @@ impl Replication {
             && report(group, node).is_some_and(|report| report.is_partial)
         {
             let what = format!("the copy of {group} on {node} is empty or incomplete");
-            let next = "restore a full backup there, or bring back a node with a complete copy: qctl status";
+            let next = advice!(
+                "restore a full backup there, or bring back a node with a complete copy: {}",
+                Step::status()
+            );
             return Err(Problem::new(code::REFUSED, what, next));
         }
         if let Verb::RefillCopy { group, node, .. } = verb

@@ -18,6 +18,7 @@ use quorum_api::documents::{MachineVersion, Versions};
 use quorum_api::extensible::Fields;
 use quorum_api::requests::UpgradeCluster;
 use quorum_arbiter::host::now;
+use quorum_core::Step;
 use quorum_core::change::{Verb, code};
 use quorum_core::ids::{Incarnation, NodeNumber};
 use quorum_core::level::Level;
@@ -152,7 +153,7 @@ impl Reports {
         }
         if !request.yes && !crate::base::client::is_validation_only(ask) {
             let what = format!("raising the protocol level to {level} cannot be undone");
-            let next = "qctl cluster upgrade --yes";
+            let next = Step::upgrade_cluster_confirmed();
             return Err(Problem::new(code::REFUSED, what, next).needing_consent());
         }
         Ok((Verb::RaiseLevel { level }, None))

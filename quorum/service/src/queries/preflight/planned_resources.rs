@@ -9,6 +9,7 @@ pub(super) mod roll_programs;
 
 use quorum_api::admin::Problem;
 use quorum_core::Advice;
+use quorum_core::Step;
 use quorum_core::change::{NewResource, Setting, Verb, code};
 use quorum_core::database::Value;
 use quorum_core::fencing::FencingMethod;
@@ -442,7 +443,7 @@ fn validate(
     method: Option<FencingMethod>,
 ) -> Result<(), Problem> {
     kinds::look_up_type(kind)
-        .map_err(|why| Problem::new(code::NO_SUCH, why.0, "qctl resource kinds"))?;
+        .map_err(|why| Problem::new(code::NO_SUCH, why.0, Step::list_kinds()))?;
     let checked = if TypeFacts::of(kind).is_guest() {
         images
             .check(group, parameters)
@@ -459,7 +460,7 @@ fn validate(
     };
     checked.map_err(|why| {
         let message = format!("{group}.{name} is invalid: {why}");
-        Problem::new(code::USAGE, message, format!("qctl resource kinds {kind}"))
+        Problem::new(code::USAGE, message, Step::show_kind(kind))
     })
 }
 

@@ -10,6 +10,7 @@ use quorum_api::exit::Exit;
 use quorum_api::requests::GrantAccess;
 use quorum_core::history::span_text;
 use quorum_core::ids::Position;
+use quorum_core::{Step, advice};
 
 /// The difference of two clocks that is always accepted, in milliseconds.
 const SKEW_ACCEPTED_MS: u64 = 2000;
@@ -54,9 +55,10 @@ impl Deadline {
             "this node's clock is {} {side} the owner's, so by the owner's clock token {name} {effect}",
             span_text(skew_ms)
         );
-        let next = format!(
-            "qctl access revoke {name}; then correct the clocks that qctl cluster check reports, and \
-             repeat the command"
+        let next = advice!(
+            "{}; then correct the clocks that {} reports, and repeat the command",
+            Step::revoke_token(name),
+            Step::check_cluster()
         );
         Some(Problem::new(Exit::No.code(), what, next))
     }

@@ -16,6 +16,7 @@ use quorum_core::ids::Position;
 use quorum_core::placement::{Standing, State, Wait};
 use quorum_core::update::Record;
 use quorum_core::views::{Group, Subset};
+use quorum_core::{Step, advice};
 
 /// Exit code for a change that was applied, but whose group does not run.
 const EXIT_GROUP_NOT_RUNNING: u8 = Exit::No.code();
@@ -165,8 +166,10 @@ fn remaining_groups_error(cx: &Context, node: &str) -> Option<Problem> {
         );
         [vec![all], guests].concat().join("; ")
     };
-    let next =
-        format!("qctl why {first}; rebooting {node} will stop these groups until it is back");
+    let next = advice!(
+        "{}; rebooting {node} will stop these groups until it is back",
+        Step::why(first)
+    );
     Some(Problem::new(EXIT_GROUP_NOT_RUNNING, what, next))
 }
 
@@ -220,7 +223,7 @@ pub(super) fn missed_goal_error(
     let view = cx.node.views().groups.get(group);
     let (Some(standing), Some(view)) = (standing, view) else {
         let what = format!("{group} was deleted in the meantime");
-        return to.map(|_| Problem::new(EXIT_GROUP_NOT_RUNNING, what, "qctl group list"));
+        return to.map(|_| Problem::new(EXIT_GROUP_NOT_RUNNING, what, Step::list_groups()));
     };
     let state = &standing.state;
     if let (State::Online(_) | State::Stopped, Some(to)) = (state, to)
@@ -228,13 +231,16 @@ pub(super) fn missed_goal_error(
     {
         let why = diversion_reason(cx, group, &to, &standing, at);
         let what = format!("{group} {state}; it is not on {to}: {why}");
-        let next = format!("qctl why {group}   (shows the cause), then repeat the command");
+        let next = advice!(
+            "{}   (shows the cause), then repeat the command",
+            Step::why(group)
+        );
         return Some(Problem::new(EXIT_GROUP_NOT_RUNNING, what, next));
     }
     if let State::Online(_) = state {
         let fault = Resources::of(&cx.node, view).failures().next()?;
         let resource = &fault.resource;
-        let next = format!("fix that, then: qctl resource clear {group}.{resource}");
+        let next = advice!("fix that, then: {}", Step::clear_resource(group, resource));
         return Some(Problem::new(
             EXIT_GROUP_NOT_RUNNING,
             format!("{group}: {fault}"),
@@ -243,23 +249,48 @@ pub(super) fn missed_goal_error(
     }
     (view.wanted && *state != State::Stopped).then(|| {
         let next = if *state == State::Waiting(Wait::Hold) {
-            "qctl cluster unhold".to_owned()
+            Step::unhold_cluster().into()
         } else if let State::Waiting(Wait::Copy(_)) = state {
-            format!("bring that copy back online, or accept data loss: qctl group start {group} --from NODE")
+            advice!(
+                "bring that copy back online, or accept data loss: {}",
+                Step::start_group_from(group, "NODE")
+            )
         } else if let State::Waiting(Wait::ForeignGuest(node)) = state {
-            format!("shut down that guest with virsh on {node}, or keep it: qctl group adopt {group}")
+            advice!(
+                "shut down that guest with virsh on {node}, or keep it: {}",
+                Step::adopt_guest(group)
+            )
         } else if let State::Waiting(Wait::Stray { resource, node, .. }) = state {
-            format!("stop it on {node}, or if its agent sees other nodes: qctl resource set {group}.{resource} strays=ignore")
+            advice!(
+                "stop it on {node}, or if its agent sees other nodes: {}",
+                Step::set_resource(group, resource, "strays=ignore")
+            )
         } else if let State::Waiting(Wait::MissingGuest(node)) = state {
-            format!("if that guest runs nowhere: qctl group release {group} --node {node} --yes")
+            advice!(
+                "if that guest runs nowhere: {}",
+                Step::release_group_confirmed(group, node)
+            )
         } else if let State::Waiting(Wait::Requirement(needed)) = state {
-            format!("qctl group start {needed}   ({group} then starts automatically)")
+            advice!(
+                "{}   ({group} then starts automatically)",
+                Step::start_group(needed)
+            )
         } else if let State::Waiting(Wait::Displaced(_)) = state {
-            format!("free room on a node, or raise its priority: qctl group set {group} priority=N")
+            advice!(
+                "free room on a node, or raise its priority: {}",
+                Step::set_group(group, "priority=N")
+            )
         } else if let State::Lacks(..) = state {
-            format!("qctl why {group}   (the group restarts when the missing dependency is back)")
+            advice!(
+                "{}   (the group restarts when the missing dependency is back)",
+                Step::why(group)
+            )
         } else {
-            format!("qctl why {group}   (shows the cause). After fixing it: qctl group start {group}")
+            advice!(
+                "{}   (shows the cause). After fixing it: {}",
+                Step::why(group),
+                Step::start_group(group)
+            )
         };
         Problem::new(EXIT_GROUP_NOT_RUNNING, format!("{group} {state}"), next)
     })

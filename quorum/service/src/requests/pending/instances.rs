@@ -9,6 +9,7 @@ use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
 use quorum_core::placement::State;
 use quorum_core::views::Group;
+use quorum_core::{Step, advice};
 
 /// Returns the parent that a goal is about, if it is about one.
 pub(super) fn parent_of<'a>(cx: &'a Context, goal: &Goal) -> Option<&'a Group> {
@@ -56,7 +57,10 @@ pub(super) fn missed_goal_error(cx: &Context, parent: &Group) -> Option<Problem>
     let name = &parent.name;
     (summary.wanted && is_missed).then(|| {
         let what = format!("{name} {}{}", summary.why, failure.unwrap_or_default());
-        let next = format!("correct the change, or fix the cause and run: qctl group start {name}");
+        let next = advice!(
+            "correct the change, or fix the cause and run: {}",
+            Step::start_group(name)
+        );
         Problem::new(Exit::No.code(), what, next)
     })
 }

@@ -2,9 +2,11 @@
 
 use quorum_api::admin::{Outcome, Problem};
 use quorum_api::exit::Exit;
+use quorum_core::Advice;
 use quorum_core::Instant;
 use quorum_core::completion::Stage;
 use quorum_core::node::{Answer, Delivery, QUEUE_TIME_MAX};
+use quorum_core::{Step, advice};
 
 /// Exit code for a timeout.
 const EXIT_TIMED_OUT: u8 = Exit::TimedOut.code();
@@ -31,7 +33,11 @@ pub(super) fn unfinished_error(stage: &Stage) -> Problem {
     let waits_for = describe_wait(stage);
     let message =
         format!("the change is committed to the log, but is still waiting for {waits_for}");
-    timeout_error(Outcome::Done, message, "qctl status   (shows the result)")
+    timeout_error(
+        Outcome::Done,
+        message,
+        advice!("{}   (shows the result)", Step::status()),
+    )
 }
 
 pub(super) fn queued_error(delivery: Delivery) -> Problem {
@@ -42,10 +48,17 @@ pub(super) fn queued_error(delivery: Delivery) -> Problem {
         QUEUE_TIME_MAX.as_secs() / 60
     );
     let next = if delivery == Delivery::Unsent {
-        "qctl events   (reports the result); to withdraw the change: qctl cluster cancel"
+        advice!(
+            "{}   (reports the result); to withdraw the change: {}",
+            Step::events(),
+            Step::cancel_queued()
+        )
     } else {
-        "qctl events   (reports the result); to undo the change, request the opposite change on \
-         the same node"
+        advice!(
+            "{}   (reports the result); to undo the change, request the opposite change on the \
+             same node",
+            Step::events()
+        )
     };
     timeout_error(Outcome::Unknown, message, next)
 }
@@ -72,12 +85,14 @@ pub(super) fn dropped_error(now: Instant, delivery: Delivery) -> Problem {
         "timed out waiting for {}; {fate}",
         describe_wait(&Stage::Owner)
     );
-    let next =
-        "run qctl status on a node that has an owner, and repeat the command there if needed";
+    let next = advice!(
+        "run {} on a node that has an owner, and repeat the command there if needed",
+        Step::status()
+    );
     timeout_error(outcome, message, next)
 }
 
-fn timeout_error(outcome: Outcome, message: String, next: &str) -> Problem {
+fn timeout_error(outcome: Outcome, message: String, next: Advice) -> Problem {
     Problem::new(EXIT_TIMED_OUT, message, next).with_outcome(outcome)
 }
 
@@ -88,11 +103,14 @@ pub(super) fn answer_error(answer: Answer) -> Problem {
         Answer::TooOld => Problem::new(
             EXIT_OUTCOME_UNKNOWN,
             "it is no longer known whether the change was applied",
-            "check qctl status, then repeat the command if needed",
+            advice!(
+                "check {}, then repeat the command if needed",
+                Step::status()
+            ),
         )
         .with_outcome(Outcome::Unknown),
         Answer::Unknown { why } => {
-            Problem::new(EXIT_OUTCOME_UNKNOWN, why, "qctl status").with_outcome(Outcome::Unknown)
+            Problem::new(EXIT_OUTCOME_UNKNOWN, why, Step::status()).with_outcome(Outcome::Unknown)
         }
         Answer::Done { .. } => Problem::new(0, "done", ""),
     }
