@@ -116,8 +116,9 @@ fn an_http_error_has_its_consent_and_its_commands_as_fields() {
     let world = World::cluster(&["a"]);
     world.run_line("a", "group create web -- sleep 1000").done();
 
-    let send =
-        |path: &str, body: Value| post(with_token(&world, &token, path), &body.to_string()).json();
+    let send = |path: &str, body: Value, status| {
+        post(unix_socket_request(&world, "a", path), &body.to_string()).expect_status(status)
+    };
 
     let refused = send("/v1/groups/web/delete", json!({}), 409);
     let consent = &refused["error"]["consent"];
