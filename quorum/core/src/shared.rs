@@ -180,6 +180,17 @@ impl<K: Ord + Clone, V> SharedMap<K, V> {
         true
     }
 
+    /// Returns a map with the same keys, and with values that `convert` makes of the present ones.
+    pub(crate) fn map_values(&self, convert: impl Fn(&V) -> V) -> Self {
+        let entry = |(key, value): &Entry<K, V>| (key.clone(), Arc::new(convert(value)));
+        let leaves = self.leaves.iter();
+        let leaves = leaves.map(|leaf| Leaf::of(leaf.entries.iter().map(entry).collect()));
+        Self {
+            leaves: Arc::new(leaves.collect()),
+            len: self.len,
+        }
+    }
+
     /// Removes `key`, and returns its value.
     pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<Arc<V>>
     where

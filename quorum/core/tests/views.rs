@@ -45,3 +45,32 @@ fn inherited_priorities_follow_each_change() {
         assert_eq!(database.views(), database.clone().without_views().views());
     }
 }
+
+#[test]
+fn a_hold_of_the_cluster_reads_no_group_again() {
+    let mut database = Database::new().with(&[
+        set("plain", "memory", 1024_i64),
+        set("held", "hold", true),
+        set("leaving", "node", "a"),
+        set("leaving", "assigned", "1.1"),
+        set("leaving", "released", true),
+        set("web", "instances", "1"),
+        set("web@1", "wanted", true),
+    ]);
+    let key = || "cluster/held_until_ms".parse().expect("a key");
+    for (change, expected) in [
+        (
+            Effect::Set(key(), 1.into()),
+            &["held", "plain", "web@1"][..],
+        ),
+        (Effect::Delete(key()), &["held"]),
+    ] {
+        assert_eq!(database.views().groups.len(), 4);
+        database = database.with(&[change]);
+        let before = quorum_core::views::objects_read();
+        let held = database.views().groups.values().filter(|one| one.held);
+        assert_eq!(Vec::from_iter(held.map(|one| &one.name)), expected);
+        assert!(quorum_core::views::objects_read() - before < 4);
+        assert_eq!(database.views(), database.clone().without_views().views());
+    }
+}

@@ -39,6 +39,7 @@ pub(crate) use recount::DigestVerification;
 pub use refusal::{Refusal, RefusalKind};
 pub use reply_cache::{Answer, ReplyLookup};
 pub use transaction::{Effect, RequestIdentity, Transaction, TransactionPayload};
+pub use tree::ENTRY_OVERHEAD_BYTES;
 pub use value::Value;
 
 use crate::ids::{ClusterId, Position};

@@ -17,7 +17,7 @@ pub(super) struct Tree {
 }
 
 /// Maximum encoding overhead per entry in bytes, for type tags and lengths.
-const ENTRY_OVERHEAD_BYTES: usize = 12;
+pub const ENTRY_OVERHEAD_BYTES: usize = 12;
 
 pub(super) fn entry_bytes(key: &Key, value: &Value) -> usize {
     ENTRY_OVERHEAD_BYTES + key.as_str().len() + value.bytes()

@@ -72,6 +72,8 @@ pub struct Group {
     /// Whether the group is on a maintenance hold, so that the cluster does not check, restart or
     /// move it. A cluster-wide hold covers every group that is not already stopping or moving.
     pub held: bool,
+    /// Whether an operator has put this group or its parent on hold, and not only the cluster.
+    pub(crate) has_own_hold: bool,
     /// The fencing method that the operator has set, or `None` to choose one for each assignment.
     pub fencing_method: Option<FencingMethod>,
     /// Whether the operator accepts that the automatic choice can be the lease.
@@ -198,12 +200,9 @@ impl Group {
                 return Err(read.field_error("node", "is required when an assignment is set"));
             }
         };
-        let is_releasing = assignment.as_ref().is_some_and(|one| one.released);
         let is_cluster_held = database.get(Cluster::HOLD_KEY).is_some();
         let migration = migration::read_migration(&read, assignment.as_ref())?;
         let continues = migration::read_resumed_migration(&read, assignment.as_ref())?;
-        // Ignore a maintenance hold during a migration, because it would leave the guest paused.
-        let held = migration.is_none() && (read.flag("hold")? || is_cluster_held && !is_releasing);
         let update = InstanceUpdate::read(database, name, &read)?;
         let source = update.copied.map_or(configured_name(name), |_| name);
         let mut resources = BTreeMap::new();
@@ -251,7 +250,8 @@ impl Group {
             stayed_why: read.text("stayed_why")?,
             moves_max: read.number("moves_max", Self::MOVES_MAX)?,
             patience: Patience::read(&read)?,
-            held,
+            held: false,
+            has_own_hold: read.flag("hold")?,
             fencing_method: read
                 .text("proof")?
                 .and_then(|name| FencingMethod::named(&name)),
@@ -306,7 +306,15 @@ impl Group {
             update,
             resources,
         };
-        Ok(Some(group.with_bound_node()))
+        Ok(Some(group.with_bound_node().with_hold(is_cluster_held)))
+    }
+
+    /// Derives [`Self::held`].
+    pub(super) fn with_hold(mut self, is_cluster_held: bool) -> Self {
+        // Ignore a maintenance hold during a migration, because it would leave the guest paused.
+        self.held = self.migration.is_none()
+            && (self.has_own_hold || is_cluster_held && !self.is_released());
+        self
     }
 
     /// Returns the assigned node.

@@ -185,9 +185,11 @@ impl Views {
         }
         let is_held = |views: &Self| views.cluster.held_until_ms.is_some();
         if is_held(self) != is_held(&views) {
-            for group in self.groups.keys().chain(self.parents.keys()) {
-                views.reload_object(&Object::Group(group.clone()), database);
-            }
+            // The index does not depend on holds, and copying is much faster than reading.
+            let is_held = database.get(Cluster::HOLD_KEY).is_some();
+            let with_hold = |group: &Group| group.clone().with_hold(is_held);
+            views.groups = views.groups.map_values(with_hold);
+            views.parents = views.parents.map_values(with_hold);
         }
         views.priorities = self.priorities.for_groups(&views.groups);
         let kinds = ["cluster", "nodes", "groups", "networks", "types"];

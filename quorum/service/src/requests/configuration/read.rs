@@ -7,7 +7,7 @@ use super::values::SourceValue;
 use super::{CLUSTER, Configuration, FILE_BYTES_MAX, SECTIONS, keys_of};
 use crate::base::disclosure::HIDDEN;
 use quorum_api::units::{FAILBACK_DAYS, split_failback};
-use quorum_core::database::{Database, Key, Refusal, Value};
+use quorum_core::database::{Database, ENTRY_OVERHEAD_BYTES, Key, Refusal, Value};
 use quorum_core::views::{Form, check_name, fields_of, form_of};
 use std::collections::BTreeMap;
 use toml::Spanned;
@@ -482,7 +482,7 @@ impl<'a> Reader<'a> {
     }
 
     fn set(&mut self, line: usize, object: &str, key: String, value: Value) {
-        self.tally.value_bytes += key.len() + value.bytes();
+        self.tally.value_bytes += ENTRY_OVERHEAD_BYTES + key.len() + value.bytes();
         if let Some(first) = self.read.lines.insert(key.clone(), line) {
             self.report_duplicate(line, first);
         }

@@ -24,6 +24,10 @@ const STEP_BYTES_MAX: usize = 96 * 1024;
 /// leases.
 const STEP_KEYS_MAX: usize = 1024;
 
+/// The least number of keys for which a changed group counts, because the owner reads all of it
+/// again.
+const GROUP_KEYS_MIN: usize = 4;
+
 /// The number of keys for which the removal of a group counts, because the owner updates its views
 /// after each.
 const REMOVAL_KEYS: usize = 8;
@@ -169,7 +173,7 @@ impl<'a> Splitter<'a> {
         });
         StepSize {
             bytes: object.len() + bytes.sum::<usize>(),
-            keys: changes.len(),
+            keys: changes.len().max(group.map_or(0, |_| GROUP_KEYS_MIN)),
             preflights: preflights.count(),
         }
     }
