@@ -51,6 +51,7 @@ impl<'a> Pieces<'a> {
     }
 
     /// Skips a key with its value, a header or an empty line, and returns its cost.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other tokens open nothing")]
     fn skip_statement(&mut self, headers: &mut Vec<(usize, String)>) -> Result<usize, TooLong> {
         let (mut cost, mut depth, mut end) = (0, 0_usize, self.text.len());
         for token in &mut self.tokens {
