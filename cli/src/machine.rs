@@ -5,6 +5,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use quorum_arbiter::keeper::Cgroup;
 use quorum_arbiter::process::process_name::own_program;
+use quorum_host::proc;
 use serde::de::DeserializeOwned;
 use serde_json::{Deserializer, Value};
 use std::io::{self, Write};
@@ -156,8 +157,10 @@ impl Machine {
             Signal::SIGCONT
         };
         for process in self.processes() {
-            let words = std::fs::read(format!("/proc/{process}/cmdline")).unwrap_or_default();
-            if words.split(|byte| *byte == 0).nth(1) == Some(b"serve") {
+            if proc::words(process, "cmdline")
+                .get(1)
+                .is_some_and(|word| word == "serve")
+            {
                 let _gone = kill(process, signal);
             }
         }
@@ -165,21 +168,10 @@ impl Machine {
 
     fn processes(&self) -> Vec<Pid> {
         let mark = format!("{MACHINE_ENV_VAR}={}", self.dir.display());
-        let mut found = Vec::new();
-        for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
-            let name = entry.file_name();
-            let Some(pid) = name.to_str().and_then(|name| name.parse::<i32>().ok()) else {
-                continue;
-            };
-            let environment = std::fs::read(entry.path().join("environ")).unwrap_or_default();
-            let is_marked = environment
-                .split(|byte| *byte == 0)
-                .any(|variable| variable == mark.as_bytes());
-            if is_marked && pid != std::process::id().cast_signed() {
-                found.push(Pid::from_raw(pid));
-            }
-        }
-        found
+        let is_marked =
+            |pid: &u32| *pid != std::process::id() && proc::words(pid, "environ").contains(&mark);
+        let marked = proc::pids().into_iter().filter(is_marked);
+        marked.map(|pid| Pid::from_raw(pid.cast_signed())).collect()
     }
 }
 

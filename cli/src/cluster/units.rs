@@ -5,6 +5,7 @@
 //! Otherwise this module writes the units to `/run`, which is cleared at boot.
 
 use quorum_arbiter::process::children::wait_within;
+use quorum_host::proc;
 use quorum_resources::monitor::has_groups_systemd_unit;
 use scsi::host::files::write_public;
 use std::io;
@@ -56,7 +57,7 @@ const START_TIMEOUT: Duration = Duration::from_mins(2);
 /// Fails if the units cannot be installed or started. Groups still run, but a shutdown terminates
 /// them without notice.
 pub(super) fn ensure_installed() -> io::Result<()> {
-    let ours = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let ours = proc::read("self", "cgroup");
     let is_unit = ours.lines().any(|group| group.ends_with("/qctl.service"));
     if !is_unit || has_groups_systemd_unit() {
         return Ok(());

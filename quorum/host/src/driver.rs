@@ -3,8 +3,6 @@
 use crate::tools::is_installed;
 use std::fs::read_to_string;
 
-const KERNEL_RELEASE_PATH: &str = "/proc/sys/kernel/osrelease";
-
 /// The drivers for each supported file system, in order of preference.
 const DRIVERS: [(&str, &[Driver]); 7] = [
     (
@@ -110,8 +108,8 @@ impl Driver {
         if self.is_program {
             return is_installed(&format!("mount.{}", self.name));
         }
-        let release = read_to_string(KERNEL_RELEASE_PATH).unwrap_or_default();
-        let modules = format!("/lib/modules/{}/modules.dep", release.trim());
+        let release = crate::proc::kernel_release();
+        let modules = format!("/lib/modules/{release}/modules.dep");
         let known = read_to_string("/proc/filesystems").unwrap_or_default();
         let is_loaded = known.lines().any(|line| line.trim_start() == self.name);
         let can_be_loaded = || {

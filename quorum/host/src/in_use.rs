@@ -15,6 +15,7 @@
 //! no decision depends on it.
 
 use super::mounts::{Mount, Table, other_namespaces};
+use crate::proc::{describe_process, pids};
 use nix::unistd::Pid;
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -178,22 +179,6 @@ fn find_device_users(device: &Path) -> Vec<String> {
     } else {
         keepers
     }
-}
-
-/// Returns the IDs of all processes in `/proc`, in ascending order.
-pub fn pids() -> Vec<u32> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let mut pids: Vec<u32> = entries
-        .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-        .collect();
-    pids.sort_unstable();
-    pids
-}
-
-/// Formats a process as `4711 (sleep)`.
-pub fn describe_process(pid: u32) -> String {
-    let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-    format!("{pid} ({})", name.trim())
 }
 
 fn describe_mounts(number: u64, pids: &[u32]) -> io::Result<Vec<String>> {

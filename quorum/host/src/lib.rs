@@ -18,6 +18,7 @@ pub mod multipath;
 pub mod netlink;
 pub mod open_files;
 pub mod pinned;
+pub mod proc;
 pub mod shutdown;
 pub mod stack;
 pub mod tools;

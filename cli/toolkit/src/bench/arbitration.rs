@@ -12,6 +12,7 @@ use crate::common::timer_probe::TimerProbe;
 use crate::contest::Contest;
 use crate::contest::phases::Phases;
 use nix::sys::signal::Signal;
+use quorum_host::proc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -361,23 +362,21 @@ fn missing_events_error() -> Failure {
 
 /// Returns the total CPU time of all threads of a process.
 fn cpu_time(pid: u32) -> Option<Duration> {
-    let mut nanoseconds = 0;
-    for thread in std::fs::read_dir(format!("/proc/{pid}/task")).ok()? {
-        let stat = thread.ok()?.path().join("schedstat");
-        // The thread may have exited in the meantime.
-        let text = std::fs::read_to_string(stat).unwrap_or_default();
-        let first = text.split(' ').next().and_then(|word| word.parse().ok());
-        nanoseconds += first.unwrap_or(0);
-    }
-    Some(Duration::from_nanos(nanoseconds))
+    let of_thread = |thread| {
+        proc::read(thread, "schedstat")
+            .split(' ')
+            .next()?
+            .parse()
+            .ok()
+    };
+    let times = proc::threads(pid).into_iter().filter_map(of_thread);
+    times
+        .map(Duration::from_nanos)
+        .reduce(Duration::saturating_add)
 }
 
 fn resident_kib(pid: u32) -> Option<u32> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))?;
-    line.trim().split(' ').next()?.parse().ok()
+    u32::try_from(proc::Fields::status(pid).bytes("VmRSS")? >> 10).ok()
 }
 
 /// Keeps every CPU busy until it is dropped.

@@ -135,7 +135,7 @@ impl Conditions {
             revision: identity.revision.clone(),
             wwid: identity.wwid.clone(),
             qctl: env!("CARGO_PKG_VERSION").to_owned(),
-            kernel: read_file_line("/proc/sys/kernel/osrelease"),
+            kernel: quorum_host::proc::kernel_release(),
             other_host: None,
             cpus: std::thread::available_parallelism().map_or(1, usize::from),
             load_start: load,
@@ -178,12 +178,7 @@ impl Conditions {
 
 /// Returns the load averages over 1, 5 and 15 minutes.
 fn load_averages() -> [f64; 3] {
-    let text = read_file_line("/proc/loadavg");
+    let text = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let mut words = text.split(' ').map(|word| word.parse().unwrap_or(0.0));
     std::array::from_fn(|_| words.next().unwrap_or(0.0))
-}
-
-fn read_file_line(path: &str) -> String {
-    let text = std::fs::read_to_string(path).unwrap_or_default();
-    text.trim().to_owned()
 }

@@ -149,11 +149,7 @@ impl UndoOnSignal {
 /// Returns whether this process ignores `signal`. The check is needed because an ignored signal is
 /// still received while it is blocked.
 fn is_ignored(signal: Signal) -> Option<bool> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let mask = status
-        .lines()
-        .find_map(|line| line.strip_prefix("SigIgn:"))?;
-    let mask = u128::from_str_radix(mask.trim(), 16).ok()?;
+    let mask = quorum_host::proc::Fields::status("self").mask("SigIgn")?;
     Some(mask & (1 << (signal as u8 - 1)) != 0)
 }
 

@@ -137,12 +137,9 @@ impl Resource {
             .trim()
             .parse()
             .ok()?;
-        let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-        let mut words = line.split(|byte| *byte == 0);
+        let words = quorum_host::proc::words(pid, "cmdline");
         // The PID may have been reused.
-        words
-            .any(|word| word == self.disk.as_bytes())
-            .then_some(pid)
+        words.contains(&self.disk).then_some(pid)
     }
 
     fn presence(pid: i32) -> Option<Presence> {

@@ -10,10 +10,11 @@
 //! Waiting for blocked threads would make the most important stop depend on a broken disk.
 
 use super::cgroup::Cgroup;
-use super::processes::{ThreadState, descendants, thread_states, walk};
+use super::processes::{ThreadState, thread_states};
 use crate::process::descriptors::make_room;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use quorum_host::proc::{descendants, walk};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::os::unix::fs::FileExt;

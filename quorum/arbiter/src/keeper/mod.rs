@@ -49,7 +49,8 @@ pub use message::{DEADLINE_EXPIRED_ERRNO, Report};
 pub use pre_exec::{
     begin_session, catch_sigterm, default_sigchld, die_with_parent, unblock_signals,
 };
-pub use processes::{Process, children, descendants};
+pub use processes::Process;
+pub use quorum_host::proc::{children, descendants};
 pub use spawned::SpawnedChild;
 
 /// The hidden first argument that makes a program run as a keeper.

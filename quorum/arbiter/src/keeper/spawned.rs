@@ -6,12 +6,12 @@
 //! lives, its command's processes remain its descendants.
 
 use super::pre_exec::restore_file_limit;
-use super::processes::{children, descendants};
 use crate::process::oom::spawn_unprotected;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::Pid;
+use quorum_host::proc::{children, descendants};
 use std::collections::BTreeSet;
 use std::io;
 use std::os::unix::process::ExitStatusExt;

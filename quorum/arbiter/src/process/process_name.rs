@@ -7,6 +7,7 @@
 //! must survive `killall qctl`, so that its group continues or is frozen.
 
 use nix::sys::prctl;
+use quorum_host::proc::Stat;
 use std::ffi::{CString, OsStr};
 use std::fs::{self, File};
 use std::io;
@@ -18,9 +19,6 @@ use std::process::Command;
 
 const PROGRAM_NAME: &str = "qctl";
 const LINK_NAME: &[u8] = b"exe";
-
-/// The index of `arg_start` among the fields after the name in `/proc/PID/stat`.
-const ARGUMENTS_START_FIELD: usize = 45;
 
 /// Returns a command that runs this same executable as `qctl`.
 #[must_use]
@@ -46,11 +44,8 @@ pub fn restore_for_helper() {
 /// Erases a helper's command line after its role, so that `pkill -f` finds no path or command
 /// there. Call it while no other thread can read the arguments.
 pub(crate) fn erase_arguments() -> io::Result<()> {
-    let stat = fs::read_to_string("/proc/self/stat")?;
-    let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields);
-    let mut addresses = fields.split(' ').skip(ARGUMENTS_START_FIELD);
-    let mut next = || addresses.next()?.parse::<u64>().ok();
-    let (start, end) = next().zip(next()).ok_or(io::ErrorKind::Unsupported)?;
+    let arguments = Stat::of("self").and_then(|stat| stat.arguments);
+    let (start, end) = arguments.ok_or(io::ErrorKind::Unsupported)?;
     let kept: usize = std::env::args_os().take(2).map(|one| one.len() + 1).sum();
     let length = usize::try_from(end.saturating_sub(start)).map_err(io::Error::other)?;
     let from = start + u64::try_from(kept).map_err(io::Error::other)?;

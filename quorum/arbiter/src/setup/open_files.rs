@@ -1,7 +1,7 @@
 //! Finds a process that has a block device open for writing. Without `O_EXCL` it has no claim on
 //! the device, and its writes would land again as soon as this host has registered.
 
-use quorum_host::in_use::{describe_process, pids};
+use quorum_host::proc::{describe_process, pids};
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};

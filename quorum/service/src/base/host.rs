@@ -2,18 +2,14 @@
 
 use quorum_api::documents::Memory;
 use quorum_api::extensible::Fields;
+use quorum_host::proc::memory_bytes;
 use quorum_net::seat::Seat;
 use std::net::SocketAddr;
 
-pub(crate) fn parse_meminfo(meminfo: &str) -> Option<Memory> {
-    let bytes = |name: &str| {
-        let line = meminfo.lines().find_map(|line| line.strip_prefix(name))?;
-        let kib: u64 = line.trim().strip_suffix(" kB")?.parse().ok()?;
-        kib.checked_mul(1024)
-    };
+pub(crate) fn read_memory() -> Option<Memory> {
     Some(Memory::from(Fields::<Memory> {
-        total_bytes: bytes("MemTotal:")?,
-        available_bytes: bytes("MemAvailable:")?,
+        total_bytes: memory_bytes("MemTotal")?,
+        available_bytes: memory_bytes("MemAvailable")?,
     }))
 }
 

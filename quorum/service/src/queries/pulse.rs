@@ -8,7 +8,7 @@
 pub(crate) use quorum_api::documents::{Machine, Memory, Pulse};
 
 use crate::base::client::Ask;
-use crate::base::host::parse_meminfo;
+use crate::base::host::read_memory;
 use crate::base::journal::time_text;
 use crate::base::{Context, EventSender, clock};
 use crate::disks::Disks;
@@ -125,9 +125,8 @@ impl MachineFacts {
         }
         let inbox = self.inbox.clone();
         let read = move || {
-            let meminfo = std::fs::read_to_string("/proc/meminfo");
             let _ended = inbox.send(Facts {
-                memory: meminfo.ok().and_then(|text| parse_meminfo(&text)),
+                memory: read_memory(),
             });
         };
         let thread = std::thread::Builder::new().name("facts".into()).spawn(read);

@@ -69,7 +69,7 @@ pub(crate) fn own_report_builder(sources: Sources<'_>) -> impl FnOnce() -> Value
         json!({
             "versions": {
                 "qctl": env!("CARGO_PKG_VERSION"),
-                "kernel": text_of("/proc/sys/kernel/osrelease").trim(),
+                "kernel": quorum_host::proc::kernel_release(),
                 "system": operating_system_name(),
                 "architecture": std::env::consts::ARCH,
             },
@@ -137,12 +137,8 @@ pub(crate) fn support_report(
     }
 }
 
-fn text_of(file: &str) -> String {
-    std::fs::read_to_string(file).unwrap_or_default()
-}
-
 fn operating_system_name() -> Option<String> {
-    let release = text_of("/etc/os-release");
+    let release = std::fs::read_to_string("/etc/os-release").ok()?;
     let mut lines = release.lines();
     let name = lines.find_map(|line| line.strip_prefix("PRETTY_NAME="))?;
     Some(name.trim_matches('"').to_owned())

@@ -120,7 +120,7 @@ pub(super) struct PathDescription {
 impl Description {
     /// Describes this machine.
     pub(super) fn of(session: &Session) -> Self {
-        let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+        let kernel = quorum_host::proc::kernel_release();
         let host = nix::unistd::gethostname().unwrap_or_default();
         let paths = &session.disk.paths;
         let incomplete = if session.lacks_paths() {
@@ -137,7 +137,7 @@ impl Description {
         });
         Self {
             host: host.to_string_lossy().into_owned(),
-            kernel: kernel.trim().to_owned(),
+            kernel,
             qctl: env!("CARGO_PKG_VERSION").to_owned(),
             disk: session.name().to_owned(),
             paths: paths.collect(),

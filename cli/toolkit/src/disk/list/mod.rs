@@ -118,7 +118,7 @@ impl Args {
             return reservations::print(&disks, self.timeout, context);
         }
         let disks = disks();
-        let privileges = Privileges::of_this_process(Path::new("/proc/self/status"));
+        let privileges = Privileges::of_this_process();
         context.output.report(&List { disks, privileges })?;
         Ok(Exit::Done)
     }

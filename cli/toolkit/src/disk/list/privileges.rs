@@ -4,7 +4,6 @@ use crate::common::output::{ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::io::{self, Write};
-use std::path::Path;
 
 /// An operation and its required capabilities, by number (capability.h) and name.
 struct Requirement {
@@ -70,16 +69,13 @@ pub(super) struct Operation {
 /// The privileges of this process.
 pub(super) struct Privileges {
     /// The effective capabilities, or `None` if they cannot be read.
-    effective: Option<u64>,
+    effective: Option<u128>,
 }
 
 impl Privileges {
-    /// Reads `CapEff` of a `/proc/PID/status`.
-    pub(super) fn of_this_process(status: &Path) -> Self {
-        let text = std::fs::read_to_string(status).unwrap_or_default();
-        let line = text.lines().find_map(|line| line.strip_prefix("CapEff:"));
+    pub(super) fn of_this_process() -> Self {
         Self {
-            effective: line.and_then(|hex| u64::from_str_radix(hex.trim(), 16).ok()),
+            effective: quorum_host::proc::Fields::status("self").mask("CapEff"),
         }
     }
 

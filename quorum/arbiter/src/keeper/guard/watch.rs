@@ -11,7 +11,7 @@
 use super::super::deadline::Deadline;
 use super::super::family::{Family, Freezing};
 use super::super::job_transfer::receive_descriptors;
-use super::super::processes::{Process, ThreadState, children, descendants, thread_states};
+use super::super::processes::{Process, ThreadState, thread_states};
 use super::silencing::{Silence, Silencer, Silencing};
 use super::table::{CgroupId, Record};
 use super::{launch, wake};
@@ -24,6 +24,7 @@ use nix::sys::signal::{SigSet, Signal, kill, killpg};
 use nix::sys::time::TimeSpec;
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 use nix::unistd::Pid;
+use quorum_host::proc::{children, descendants};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};

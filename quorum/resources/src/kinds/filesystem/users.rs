@@ -1,11 +1,10 @@
 //! Finds the processes that use a specific mount, rather than any mount of its file system.
 
-use nix::sys::signal::Signal;
 use nix::unistd::Pid;
-use quorum_host::in_use::pids;
+use quorum_host::proc::{Fields, pids, threads};
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use std::collections::BTreeSet;
-use std::fs::{read_dir, read_to_string};
+use std::fs::read_dir;
 use std::path::{Path, PathBuf};
 
 /// Returns the processes with open files in `mounts`, except this process and PID 1.
@@ -23,25 +22,8 @@ pub(super) fn processes_using_mounts(mounts: &BTreeSet<u64>) -> Vec<Pid> {
 /// Returns whether the process has SIGKILL pending, as happens when a thread is stuck in the
 /// kernel.
 pub(super) fn is_killed(process: Pid) -> bool {
-    let threads = Path::new("/proc").join(process.to_string()).join("task");
-    let mut threads = read_dir(threads).into_iter().flatten().flatten();
-    threads.any(|thread| {
-        let status = read_to_string(thread.path().join("status"));
-        status.is_ok_and(|status| has_pending_kill(&status))
-    })
-}
-
-/// Returns whether a thread's `status` file shows a pending SIGKILL. The lowest bit of each mask is
-/// signal 1.
-fn has_pending_kill(status: &str) -> bool {
-    let kill = 1_u64 << (Signal::SIGKILL as u32 - 1);
-    let pending = status.lines().filter_map(|line| {
-        let signals = line
-            .strip_prefix("SigPnd:")
-            .or(line.strip_prefix("ShdPnd:"))?;
-        u64::from_str_radix(signals.trim(), 16).ok()
-    });
-    pending.fold(0, |all, signals| all | signals) & kill != 0
+    let mut statuses = threads(process).into_iter().map(Fields::status);
+    statuses.any(|status| status.is_pending(libc::SIGKILL))
 }
 
 fn matching_processes(predicate: impl Fn(&u32) -> bool) -> Vec<Pid> {

@@ -9,10 +9,9 @@
 use super::session::Session;
 use super::wal::Sizes;
 use crate::kinds::Trouble;
-use crate::kinds::standby::files;
 use quorum_core::copies::Link;
+use quorum_host::proc::Stat;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -285,11 +284,7 @@ impl Links {
 /// signals.
 fn is_checkpointer_asleep(rows: &[String]) -> bool {
     let pid = rows.first().and_then(|pid| pid.parse::<u32>().ok());
-    let stat = pid.and_then(|pid| files::read(Path::new(&format!("/proc/{pid}/stat"))));
-    stat.is_some_and(|stat| {
-        stat.rsplit_once(") ")
-            .is_some_and(|(_, rest)| rest.starts_with('S'))
-    })
+    pid.and_then(Stat::of).is_some_and(|stat| stat.state == 'S')
 }
 
 fn parse(rows: &[String]) -> Option<QueryResult> {

@@ -118,8 +118,7 @@ impl Primary {
 
 /// Returns this resource's cgroup, if it has one.
 fn own_cgroup() -> Option<Cgroup> {
-    let text = files::read(Path::new("/proc/self/cgroup"))?;
-    let path = text.lines().find_map(|line| line.strip_prefix("0::"))?;
+    let path = format!("/{}", quorum_host::proc::cgroup("self")?);
     let root = Cgroup::root().ok()??;
     // In a container, the root of the cgroup mount can be any directory along this process's cgroup
     // path.

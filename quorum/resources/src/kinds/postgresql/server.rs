@@ -9,6 +9,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, User, setfsgid, setfsuid};
 use quorum_arbiter::keeper::{SpawnedChild, children, descendants};
 use quorum_arbiter::process::threads::ReservedThread;
+use quorum_host::proc;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -81,7 +82,7 @@ pub(super) struct RunningServer {
 impl RunningServer {
     /// Returns the server's processes whose titles contain `word`.
     fn processes_with_title(&self, word: &str) -> Vec<Pid> {
-        let has_it = |pid: &Pid| read_proc_file(*pid, "cmdline").contains(word);
+        let has_it = |pid: &Pid| proc::read(*pid, "cmdline").contains(word);
         children(self.pid).into_iter().filter(has_it).collect()
     }
 
@@ -95,7 +96,7 @@ impl RunningServer {
         ]
         .concat()
         {
-            let counts = read_proc_file(pid, "io");
+            let counts = proc::read(pid, "io");
             indicators.extend(counts.lines().filter(|line| line.contains("_bytes")));
             let files = std::fs::read_dir(format!("/proc/{pid}/fd"));
             let files = files.into_iter().flatten().flatten();
@@ -108,7 +109,7 @@ impl RunningServer {
 
     /// Returns whether the server was started with higher limits than the configured ones.
     pub(super) fn has_raised_limits(&self) -> bool {
-        read_proc_file(self.pid, "cmdline").contains("\0--max_")
+        proc::read(self.pid, "cmdline").contains("\0--max_")
     }
 
     /// Returns whether the server's executable has been replaced since it started.
@@ -116,10 +117,6 @@ impl RunningServer {
         let program = std::fs::read_link(format!("/proc/{}/exe", self.pid));
         program.is_ok_and(|program| program.to_string_lossy().ends_with(" (deleted)"))
     }
-}
-
-fn read_proc_file(pid: Pid, file: &str) -> String {
-    files::read(Path::new(&format!("/proc/{pid}/{file}"))).unwrap_or_default()
 }
 
 /// A server that this process has started.
@@ -362,7 +359,7 @@ impl Server {
         let Some(pid) = noted.and_then(|pid| pid.parse().ok()).map(Pid::from_raw) else {
             return;
         };
-        let options = read_proc_file(pid, "cmdline");
+        let options = proc::read(pid, "cmdline");
         let own = format!("--config_file={}/", self.directory.display());
         if options.contains(&own) && self.running().is_none_or(|one| one.pid != pid) {
             let _has_ended = kill(pid, Signal::SIGQUIT);

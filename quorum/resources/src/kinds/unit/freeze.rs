@@ -22,7 +22,8 @@ use nix::unistd::Pid;
 use quorum_arbiter::host::now;
 use quorum_arbiter::keeper::{Cgroup, Family};
 use quorum_arbiter::process::{descriptors, periodic};
-use std::fs::{create_dir, metadata, read_to_string, write};
+use quorum_host::proc::Fields;
+use std::fs::{create_dir, metadata, write};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -182,7 +183,9 @@ impl UnitCgroup {
     /// Returns whether the stop signal is pending for any of the service's processes.
     fn has_pending_stop(&self, signal: i32) -> bool {
         let members = self.family().members();
-        members.iter().any(|pid| has_pending_signal(*pid, signal))
+        members
+            .iter()
+            .any(|pid| Fields::status(*pid).is_pending(signal))
     }
 }
 
@@ -205,22 +208,6 @@ fn kill_forks_of_init(processes: &[Pid]) {
             let _gone = kill(*pid, Signal::SIGKILL);
         }
     }
-}
-
-/// Returns whether `signal` is pending for the process.
-fn has_pending_signal(pid: Pid, signal: i32) -> bool {
-    let status = read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    status_shows_pending(&status, signal)
-}
-
-fn status_shows_pending(status: &str, signal: i32) -> bool {
-    let masks = status.lines().filter_map(|line| {
-        let mask = line.strip_prefix("ShdPnd:");
-        let mask = mask.or_else(|| line.strip_prefix("SigPnd:"))?;
-        u64::from_str_radix(mask.trim(), 16).ok()
-    });
-    let all = masks.fold(0, |all, mask| all | mask);
-    u32::try_from(signal - 1).is_ok_and(|bit| all.checked_shr(bit).unwrap_or(0) & 1 == 1)
 }
 
 /// Keeps a service frozen until dropped.
@@ -279,23 +266,5 @@ impl Drop for FreezeGuard {
             .is_active
             .lock()
             .unwrap_or_else(PoisonError::into_inner) = false;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::status_shows_pending;
-
-    #[test]
-    fn pending_signal_is_found_in_thread_and_shared_masks() {
-        let status = |own: &str, shared: &str| {
-            format!("Name:\ta\nSigPnd:\t{own}\nShdPnd:\t{shared}\nSigBlk:\tffffffffffffffff\n")
-        };
-        let none = "0000000000000000";
-        assert!(status_shows_pending(&status(none, "0000000000004000"), 15));
-        assert!(status_shows_pending(&status("0000000000000004", none), 3));
-        assert!(!status_shows_pending(&status("0000000000000004", none), 15));
-        assert!(!status_shows_pending(&status(none, none), 0));
-        assert!(!status_shows_pending("", 15));
     }
 }

@@ -14,6 +14,7 @@ use crate::kinds::poll_timeout::PollTimeout;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use quorum_arbiter::host::now;
+use quorum_host::proc::describe_process;
 use scsi::host::files::create_dirs;
 use std::collections::BTreeSet;
 use std::thread::sleep;
@@ -254,10 +255,12 @@ pub(super) fn freeze_parts(parts: &mut [Part]) -> Outcome {
 }
 
 fn describe_processes(tree: &UnitCgroup) -> String {
-    let name = |pid: &Pid| {
-        let comm = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-        format!("{pid} ({})", comm.trim())
-    };
-    let names: Vec<String> = tree.family().members().iter().take(4).map(name).collect();
+    let names: Vec<String> = tree
+        .family()
+        .members()
+        .iter()
+        .take(4)
+        .map(describe_process)
+        .collect();
     names.join(", ")
 }

@@ -8,9 +8,8 @@
 use super::drop_in::environment_mark;
 use nix::unistd::Pid;
 use quorum_arbiter::keeper;
-use quorum_host::in_use::pids;
+use quorum_host::proc::{self, pids};
 use std::collections::BTreeSet;
-use std::fs::{read, read_to_string};
 
 /// Returns the systemd scopes that contain descendants of the processes in `own`.
 pub(super) fn of_descendants(own: &BTreeSet<Pid>) -> BTreeSet<String> {
@@ -23,12 +22,7 @@ pub(super) fn of_descendants(own: &BTreeSet<Pid>) -> BTreeSet<String> {
 /// Returns the scopes that contain a process with this service's marker in its environment.
 pub(super) fn with_service_mark(service: &str) -> BTreeSet<String> {
     let mark = environment_mark(service);
-    let has_mark = |pid: Pid| {
-        let environment = read(format!("/proc/{pid}/environ")).unwrap_or_default();
-        environment
-            .split(|byte| *byte == 0)
-            .any(|one| one == mark.as_bytes())
-    };
+    let has_mark = |pid: Pid| proc::words(pid, "environ").contains(&mark);
     let all = pids().into_iter().filter_map(|pid| i32::try_from(pid).ok());
     let scopes = all
         .map(Pid::from_raw)
@@ -37,16 +31,14 @@ pub(super) fn with_service_mark(service: &str) -> BTreeSet<String> {
 }
 
 fn scope_of(pid: Pid) -> Option<String> {
-    let places = read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
-    parse_scope_name(&places).map(str::to_owned)
+    parse_scope_name(&proc::cgroup(pid)?).map(str::to_owned)
 }
 
 /// Returns the scope that directly follows the slices in a cgroup path. A more deeply nested scope
 /// belongs to another unit.
-fn parse_scope_name(places: &str) -> Option<&str> {
+fn parse_scope_name(path: &str) -> Option<&str> {
     /// The scope of PID 1.
     const INIT_SCOPE: &str = "init.scope";
-    let path = places.lines().find_map(|line| line.strip_prefix("0::/"))?;
     let unit = path.split('/').find(|name| !name.ends_with(".slice"))?;
     (unit.ends_with(".scope") && unit != INIT_SCOPE).then_some(unit)
 }
@@ -57,16 +49,11 @@ mod tests {
 
     #[test]
     fn a_scope_is_right_below_the_slices() {
-        let session = "0::/user.slice/user-0.slice/session-c1.scope";
+        let session = "user.slice/user-0.slice/session-c1.scope";
         assert_eq!(parse_scope_name(session), Some("session-c1.scope"));
-        let container = "1:x:/\n0::/machine.slice/libpod-1.scope/container\n";
+        let container = "machine.slice/libpod-1.scope/container";
         assert_eq!(parse_scope_name(container), Some("libpod-1.scope"));
-        for other in [
-            "0::/system.slice/a.service/b.scope",
-            "0::/init.scope",
-            "0::/",
-            "",
-        ] {
+        for other in ["system.slice/a.service/b.scope", "init.scope", ""] {
             assert_eq!(parse_scope_name(other), None, "{other}");
         }
     }

@@ -202,13 +202,7 @@ impl Machine {
         let named = pages
             .at("page")
             .and_then(|page| size_to_bytes(page.get("size")?, page.get("unit")));
-        let default = || {
-            let text = read_to_string("/proc/meminfo").ok()?;
-            let line = text
-                .lines()
-                .find_map(|line| line.strip_prefix("Hugepagesize:"))?;
-            size_to_bytes(line.split_whitespace().next()?, None)
-        };
+        let default = || quorum_host::proc::memory_bytes("Hugepagesize");
         let kib = named.or_else(default).unwrap_or_default() >> 10;
         let count = |name: &str| {
             let file = format!("/sys/kernel/mm/hugepages/hugepages-{kib}kB/{name}_hugepages");

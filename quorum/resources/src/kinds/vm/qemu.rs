@@ -8,7 +8,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use quorum_arbiter::host::now;
 use quorum_arbiter::keeper::Cgroup;
-use std::fs::{File, metadata, read, read_dir, read_to_string};
+use quorum_host::proc::{self, Stat};
+use std::fs::{File, metadata, read_to_string};
 use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::thread::sleep;
@@ -94,12 +95,12 @@ impl Qemu {
     /// have been reused.
     pub(super) fn pid(&self) -> Option<Pid> {
         let pid: i32 = read_to_string(self.file("pid")).ok()?.trim().parse().ok()?;
-        let arguments = read(format!("/proc/{pid}/cmdline")).ok()?;
+        let arguments = proc::read(pid, "cmdline");
         // Match the guest name only up to its first comma. The names of the cluster's own guests
         // never contain a comma.
         let name = format!("guest={}", self.name.split(',').next()?);
-        let mut options = arguments.split(|byte| matches!(byte, 0 | b','));
-        (pid > 1 && options.any(|one| one == name.as_bytes())).then_some(Pid::from_raw(pid))
+        let mut options = arguments.split(['\0', ',']);
+        (pid > 1 && options.any(|one| one == name)).then_some(Pid::from_raw(pid))
     }
 
     /// Reads libvirt's status file, which may briefly outlive the process.
@@ -291,33 +292,22 @@ fn is_halted(pid: Pid, scope: Option<&Cgroup>) -> bool {
 
 /// Returns whether every thread of the process is in one of these states.
 fn all_threads_in_states(pid: Pid, states: &str) -> bool {
-    let threads = read_dir(format!("/proc/{pid}/task"))
-        .into_iter()
-        .flatten()
-        .flatten();
-    let mut stats = threads.filter_map(|thread| read_to_string(thread.path().join("stat")).ok());
-    stats.all(|stat| {
-        let state = stat
-            .rsplit_once(") ")
-            .and_then(|(_, rest)| rest.chars().next());
-        state.is_none_or(|state| states.contains(state))
-    })
+    Stat::of_threads(pid).all(|stat| states.contains(stat.state))
 }
 
 fn scope(pid: Pid) -> Option<Cgroup> {
-    let places = read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
+    let path = proc::cgroup(pid)?;
     Some(Cgroup::at(
         Cgroup::root()
             .ok()??
             .directory()
-            .join(parse_guest_cgroup(&places)?),
+            .join(parse_guest_cgroup(&path)?),
     ))
 }
 
 /// Returns the cgroup that libvirt created for the guest. Prefers the child cgroup inside the
 /// systemd scope. Before stopping a scope, systemd thaws the scope but not the child.
-fn parse_guest_cgroup(places: &str) -> Option<PathBuf> {
-    let path = places.lines().find_map(|line| line.strip_prefix("0::/"))?;
+fn parse_guest_cgroup(path: &str) -> Option<PathBuf> {
     let names: Vec<&str> = path.split('/').collect();
     let is_guests =
         |name: &&str| name.starts_with("machine-qemu") || name.ends_with(".libvirt-qemu");
@@ -367,16 +357,13 @@ mod tests {
     #[test]
     fn only_a_control_group_of_the_guest_itself_is_frozen() {
         let scope = r"machine.slice/machine-qemu\x2d1\x2dweb.scope";
-        let found = parse_guest_cgroup(&format!("1:cpu:/\n0::/{scope}/libvirt/emulator\n"));
+        let found = parse_guest_cgroup(&format!("{scope}/libvirt/emulator"));
         assert_eq!(found, Some(PathBuf::from(format!("{scope}/libvirt"))));
-        let found = parse_guest_cgroup("0::/machine/qemu-1-web.libvirt-qemu/emulator");
+        let found = parse_guest_cgroup("machine/qemu-1-web.libvirt-qemu/emulator");
         assert_eq!(
             found,
             Some(PathBuf::from("machine/qemu-1-web.libvirt-qemu"))
         );
-        assert_eq!(
-            parse_guest_cgroup("0::/system.slice/libvirtd.service"),
-            None
-        );
+        assert_eq!(parse_guest_cgroup("system.slice/libvirtd.service"), None);
     }
 }

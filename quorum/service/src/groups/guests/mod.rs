@@ -39,8 +39,7 @@ const PROGRESS_EVENT_INTERVAL_S: u64 = 10;
 
 /// Returns this machine's default capacity for groups, which an operator can override.
 pub(crate) fn host_capacity() -> Size {
-    let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let total = crate::base::host::parse_meminfo(&meminfo).map(|memory| memory.total_bytes >> 20);
+    let total = quorum_host::proc::memory_bytes("MemTotal").map(|bytes| bytes >> 20);
     let processors = std::thread::available_parallelism();
     Size {
         memory: total.map_or(0, |total| {
