@@ -13,10 +13,9 @@ const CHECKED_PATHS: [&str; 7] = [
     "../cli/toolkit/src/pacemaker",
 ];
 
-const SKIPPED_PATHS: [&str; 5] = [
+const SKIPPED_PATHS: [&str; 4] = [
     "test_dir.rs",
-    // These write the kernel's settings.
-    "process/oom.rs",
+    // This writes the kernel's settings.
     "address/foreign.rs",
     // These act as PostgreSQL's user, inside its private directory.
     "postgresql/archive.rs",

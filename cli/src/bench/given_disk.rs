@@ -25,6 +25,7 @@ use quorum_core::arbitration::{KeyParts, log_name_with_id};
 use quorum_core::database::limits::{LARGE_DISK_BYTES, LARGE_LOG_BYTES, STANDARD_LOG_BYTES};
 use quorum_core::ids::ClusterTag;
 use quorum_core::times::Profile;
+use quorum_host::process::children::{self, TOOL_TIMEOUT};
 use quorum_net::seat::Seat;
 use scsi::disk::AccessMethod;
 use scsi::procedures::fence::reset_unit;
@@ -247,7 +248,7 @@ fn write_zeros(name: &str, context: &mut Context) -> Result<(), Box<dyn Error>> 
         && let Some(tool) = partition_tool::for_disk(name.as_ref())
     {
         // Creating the cluster has announced its partitions to the kernel.
-        let _best_effort = Command::new(tool).args(["-d", name]).output();
+        let _best_effort = children::run(Command::new(tool).args(["-d", name]), TOOL_TIMEOUT);
     }
     Ok(())
 }

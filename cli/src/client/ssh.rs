@@ -14,6 +14,7 @@ use qctl_toolkit::common::ssh::{check_destination, ssh_command};
 use qctl_toolkit::common::words::quoted;
 use quorum_api::admin::{AdminClient, AdminError};
 use quorum_api::requests::GetWaiting;
+use quorum_host::process::children;
 use std::fs::{File, Permissions};
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::fd::AsRawFd;
@@ -167,7 +168,7 @@ impl Ssh {
 impl Drop for Ssh {
     fn drop(&mut self) {
         // Without a shared connection, this command fails immediately.
-        let _unshared = self.cancel.status();
+        let _unshared = children::status(&mut self.cancel, REPLY_TIMEOUT);
         let _gone = self.process.kill();
         let _ended = self.process.wait();
     }

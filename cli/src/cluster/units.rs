@@ -4,16 +4,15 @@
 //! If the systemd units are installed, `qctl.service` pulls them in and this module does nothing.
 //! Otherwise this module writes the units to `/run`, which is cleared at boot.
 
-use quorum_arbiter::process::children::wait_within;
 use quorum_host::proc;
+use quorum_host::systemd::{RUNTIME_UNITS, is_installed, systemctl};
 use quorum_resources::monitor::has_groups_systemd_unit;
 use scsi::host::files::write_public;
 use std::io;
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::sync::mpsc::channel;
 use std::thread::Builder;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const GROUPS_UNIT: &str = "qctl-groups.service";
 const SHUTDOWN_UNIT: &str = "qctl-shutdown.service";
@@ -31,24 +30,12 @@ const UNIT_FILES: [(&str, &str); 3] = [
     ),
 ];
 
-/// The directories that systemd searches for units.
-const UNIT_DIRS: [&str; 4] = [
-    "/etc/systemd/system",
-    "/run/systemd/system",
-    "/usr/lib/systemd/system",
-    "/lib/systemd/system",
-];
-const RUNTIME_UNIT_DIR: &str = "/run/systemd/system";
-
 /// The path of the program in the unit files.
 const PROGRAM: &str = "/usr/bin/qctl";
 
 /// Total time that the service waits for systemd. It is short because running groups need their
 /// leases renewed.
 const FOREGROUND_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Timeout for a busy systemd to start the units in the background.
-const START_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Installs and starts the units if this process is `qctl.service`. Must run before a monitor is
 /// started.
@@ -62,16 +49,14 @@ pub(super) fn ensure_installed() -> io::Result<()> {
     if !is_unit || has_groups_systemd_unit() {
         return Ok(());
     }
-    let is_missing = |unit: &str| {
-        !UNIT_DIRS
-            .iter()
-            .any(|dir| Path::new(dir).join(unit).exists())
-    };
     let program = std::env::current_exe()?;
     let mut has_written = false;
-    for (unit, text) in UNIT_FILES.into_iter().filter(|(unit, _)| is_missing(unit)) {
+    for (unit, text) in UNIT_FILES
+        .into_iter()
+        .filter(|(unit, _)| !is_installed(unit))
+    {
         let text = text.replace(PROGRAM, &program.to_string_lossy());
-        write_public(Path::new(RUNTIME_UNIT_DIR).join(unit), text)?;
+        write_public(Path::new(RUNTIME_UNITS).join(unit), text)?;
         has_written = true;
     }
     let (done, outcome) = channel();
@@ -86,28 +71,11 @@ pub(super) fn ensure_installed() -> io::Result<()> {
 }
 
 fn start(reloads: bool) -> io::Result<()> {
-    let until = Instant::now() + START_TIMEOUT;
     if reloads {
-        systemctl(until, &["daemon-reload"])?;
+        systemctl(&["daemon-reload"])?;
     }
-    systemctl(until, &["start", GROUPS_UNIT])?;
+    systemctl(&["start", GROUPS_UNIT])?;
     // Do not wait for the shutdown unit to start, because systemd starts it only after this service
     // has started.
-    systemctl(until, &["start", "--no-block", SHUTDOWN_UNIT])
-}
-
-fn systemctl(until: Instant, arguments: &[&str]) -> io::Result<()> {
-    let child = Command::new("systemctl")
-        .args(arguments)
-        .stdin(Stdio::null())
-        .spawn()?;
-    let why = match wait_within(child, until.saturating_duration_since(Instant::now()))? {
-        Some(status) if status.success() => return Ok(()),
-        Some(status) => status.to_string(),
-        None => format!("timed out after {START_TIMEOUT:?}"),
-    };
-    Err(io::Error::other(format!(
-        "systemctl {}: {why}",
-        arguments.join(" ")
-    )))
+    systemctl(&["start", "--no-block", SHUTDOWN_UNIT]).map(drop)
 }

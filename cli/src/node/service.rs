@@ -5,13 +5,13 @@ use crate::client::host::{Host, NO_CLUSTER_ADVICE, NO_CLUSTER_MESSAGE, QUERY_TIM
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::ERROR_LABEL;
 use quorum_api::requests::GetStatus;
-use quorum_arbiter::keeper::pre_exec::{begin_session, withhold_inherited_descriptors};
 use quorum_arbiter::process::process_name::own_program;
+use quorum_host::process::pre_exec::{begin_session, withhold_inherited_descriptors};
+use quorum_host::systemd;
 use quorum_net::seat::Seat;
 use scsi::host::files::{Readers, append_for, create_dirs};
 use std::io;
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 /// Timeout for a newly started service to respond.
@@ -38,9 +38,10 @@ pub(crate) fn ensure_service_running(host: &Host) -> Result<(), Failure> {
         // If the membership record is unreadable, the service itself reports the error.
         Err(_) => {}
     }
-    let under_systemd = host.host_files.is_none() && Path::new("/run/systemd/system").is_dir();
+    let under_systemd = host.host_files.is_none() && systemd::is_running();
     let started = if under_systemd {
-        enable_service().map(|()| None)
+        let run = |verb| systemd::systemctl(&[verb, "qctl.service"]);
+        run("enable").and_then(|_| run("start")).map(|_| None)
     } else {
         spawn_service(host).map(Some)
     };
@@ -95,19 +96,6 @@ pub(crate) fn check_running(host: &Host) -> Result<bool, Failure> {
         ));
     }
     Ok(reply.is_ok())
-}
-
-fn enable_service() -> io::Result<()> {
-    let status = Command::new("systemctl")
-        .args(["enable", "--now", "qctl.service"])
-        .stdin(Stdio::null())
-        .status()?;
-    if status.success() {
-        return Ok(());
-    }
-    Err(io::Error::other(format!(
-        "systemctl enable --now qctl.service: {status}"
-    )))
 }
 
 /// Spawns the service directly, for hosts without systemd and for simulated hosts.

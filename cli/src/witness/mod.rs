@@ -33,8 +33,7 @@ use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt;
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 /// Timeout for joining the cluster. Admitting a witness changes the database, so it may have to
@@ -345,17 +344,10 @@ fn not_started_error(why: &str) -> Failure {
 
 /// Starts the service and, under systemd, enables it at boot.
 fn start(host: &Host) -> io::Result<Option<Child>> {
-    if host.host_files.is_none() && Path::new("/run/systemd/system").is_dir() {
+    if host.host_files.is_none() && quorum_host::systemd::is_running() {
         // systemd may not have noticed yet that an earlier server has ended.
-        for verb in ["enable", "restart"] {
-            let mut systemctl = Command::new("systemctl");
-            let status = systemctl.args([verb, UNIT]).stdin(Stdio::null()).status()?;
-            if !status.success() {
-                return Err(io::Error::other(format!(
-                    "systemctl {verb} {UNIT}: {status}"
-                )));
-            }
-        }
+        quorum_host::systemd::systemctl(&["enable", UNIT])?;
+        quorum_host::systemd::systemctl(&["restart", UNIT])?;
         return Ok(None);
     }
     let log = witness::folders(&host.places()).state.join("service.log");

@@ -1,5 +1,5 @@
-//! The Linux host, as both the toolkit and the cluster use it: its block devices, mounts and
-//! addresses.
+//! The Linux host, as both the toolkit and the cluster use it: its block devices, mounts,
+//! addresses, files and processes.
 //!
 //! Nothing here knows who owns a disk. The callers decide when a host may mount or must stop.
 
@@ -19,8 +19,10 @@ pub mod netlink;
 pub mod open_files;
 pub mod pinned;
 pub mod proc;
+pub mod process;
 pub mod shutdown;
 pub mod stack;
+pub mod systemd;
 pub mod tools;
 mod trouble;
 

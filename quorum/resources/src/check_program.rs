@@ -23,14 +23,15 @@ use quorum_arbiter::host::now;
 use quorum_arbiter::keeper::{Family, default_sigchld, unblock_signals};
 use quorum_core::kinds::TypeFacts;
 use quorum_core::views::Content;
+use quorum_host::process::children::describe_exit;
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 /// The hidden first argument that makes a program run one check.
@@ -187,13 +188,4 @@ fn run(mut command: Command, timeout: Duration, service: &UnixStream) -> io::Res
     };
     let output = String::from_utf8_lossy(&tail).into_owned();
     Ok(Reply::Failed { why, output })
-}
-
-/// Describes how a process ended, as the predicate of a sentence.
-#[must_use]
-pub fn describe_exit(status: ExitStatus) -> String {
-    match status.signal() {
-        Some(signal) => format!("was killed by signal {signal}"),
-        None => format!("exited with status {}", status.code().unwrap_or_default()),
-    }
 }

@@ -4,7 +4,7 @@
 //! limits, priorities and the environment are passed on, because operators set those on purpose.
 
 use nix::sys::stat::{Mode, umask};
-use quorum_arbiter::keeper::pre_exec::{block_ignored_signals, withhold_inherited_descriptors};
+use quorum_host::process::pre_exec::{block_ignored_signals, withhold_inherited_descriptors};
 
 /// The umask that systemd gives a service by default.
 const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);

@@ -11,10 +11,10 @@ use super::parameters::Args;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
 use quorum_arbiter::disk::classify::KeyFormat;
-use quorum_arbiter::setup::within;
+use quorum_host::process::children;
 use scsi::reservation::{Key, PersistentState};
 use std::collections::BTreeSet;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 /// Timeout for listing Pacemaker's nodes. Fencing must not wait for a controller that hangs.
@@ -36,7 +36,7 @@ impl Members {
         if let Some(keys) = args.listed_keys()? {
             return Ok(Self::Listed(keys));
         }
-        let names = within(LISTING_TIMEOUT, pacemaker_nodes).unwrap_or_default();
+        let names = pacemaker_nodes();
         if names.is_empty() {
             return Ok(Self::Unknown);
         }
@@ -168,10 +168,7 @@ impl ClusterKeys<'_> {
 
 /// Returns the nodes that Pacemaker knows, from its lines `ID NAME STATE`.
 fn pacemaker_nodes() -> Vec<String> {
-    let output = Command::new("crm_node")
-        .arg("--list")
-        .stdin(Stdio::null())
-        .output();
+    let output = children::output(Command::new("crm_node").arg("--list"), b"", LISTING_TIMEOUT);
     let listing = output.map(|output| output.stdout).unwrap_or_default();
     let name = |line: &str| line.split_whitespace().nth(1).map(str::to_owned);
     String::from_utf8_lossy(&listing)

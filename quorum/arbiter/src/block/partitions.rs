@@ -11,11 +11,12 @@
 //! it, but operator tools use it to find the log.
 
 use qlog::{Aligned, Storage};
+use quorum_host::process::children::{self, TOOL_TIMEOUT};
 use std::io;
 use std::ops::Range;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 /// Alignment of partition boundaries, in bytes.
 const ALIGN: u64 = 1 << 20;
@@ -173,8 +174,7 @@ pub fn data_partition_device(disk: &Path) -> io::Result<Option<PathBuf>> {
     if let Some(tool) = crate::host::partition_tool::needed_for(disk) {
         let mut rescan = Command::new(tool);
         rescan.arg("-u").arg(disk).process_group(0);
-        let ended = rescan.stdin(Stdio::null()).output();
-        ended.map_err(|why| io::Error::new(why.kind(), format!("cannot run {tool}: {why}")))?;
+        children::output(&mut rescan, b"", TOOL_TIMEOUT)?;
     }
     find_data_partition(disk)
 }

@@ -25,15 +25,11 @@ use super::cgroup::Cgroup;
 use super::deadline::Deadline;
 use super::family::{Family, Freezing};
 use super::message::{DEADLINE_EXPIRED_ERRNO, KeeperOrder, Report};
-use super::pre_exec::{
-    default_sigchld, die_with_parent, enter_cgroup, spawn_in_cgroup, take_inherited_fd,
-    unblock_signals,
-};
 use super::shared_timer;
 use super::terminal::Terminal;
 use crate::host::now;
 use crate::host::realtime::make_thread_preferred;
-use crate::process::{descriptors, memory, oom, process_name};
+use crate::process::{descriptors, memory, process_name};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal, killpg};
@@ -42,6 +38,11 @@ use nix::sys::time::TimeSpec;
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
+use quorum_host::process::oom;
+use quorum_host::process::pre_exec::{
+    default_sigchld, die_with_parent, enter_cgroup, spawn_in_cgroup, take_inherited_fd,
+    unblock_signals,
+};
 use quorum_host::shutdown::MountKey;
 use std::ffi::OsString;
 use std::fs::File;

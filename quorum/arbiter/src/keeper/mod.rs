@@ -33,10 +33,8 @@ mod job_transfer;
 mod keep;
 mod kept;
 mod message;
-pub mod pre_exec;
 mod processes;
 pub mod shared_timer;
-mod spawned;
 pub mod task;
 pub mod template;
 mod terminal;
@@ -46,12 +44,12 @@ pub use family::{Family, Freezing};
 pub use keep::{DeadlineAction, KeeperArgs, keep};
 pub use kept::{CommandUpdate, Job, NO_DEADLINE, SupervisedCommand};
 pub use message::{DEADLINE_EXPIRED_ERRNO, Report};
-pub use pre_exec::{
-    begin_session, catch_sigterm, default_sigchld, die_with_parent, unblock_signals,
-};
 pub use processes::Process;
 pub use quorum_host::proc::{children, descendants};
-pub use spawned::SpawnedChild;
+pub use quorum_host::process::pre_exec::{
+    begin_session, catch_sigterm, default_sigchld, die_with_parent, unblock_signals,
+};
+pub use quorum_host::process::spawned::SpawnedChild;
 
 /// The hidden first argument that makes a program run as a keeper.
 pub const ROLE: &str = "keep-command";

@@ -5,20 +5,19 @@
 
 use super::deadline::Deadline;
 use super::message::{DEADLINE_EXPIRED_ERRNO, Report, nanoseconds};
-use super::pre_exec::{begin_session, pass_descriptors};
 use super::{ROLE, SpawnedChild};
 use crate::host::now;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, poll};
-use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use quorum_host::process::children::memory_file;
+use quorum_host::process::pre_exec::{begin_session, pass_descriptors};
 use quorum_protocol::Instant;
 use std::fs::File;
 use std::io::{self, Read};
 use std::net::Shutdown;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -103,9 +102,6 @@ impl Task<'_> {
     }
 
     fn keeper_command(&self, channel: UnixStream, until: Instant) -> io::Result<Command> {
-        // A file in memory takes any amount of input without blocking, and has no path.
-        let input = File::from(memfd_create(c"input", MFdFlags::MFD_CLOEXEC)?);
-        input.write_all_at(self.input, 0)?;
         let mut command = Command::new(self.keeper);
         command.arg0("cmd-keeper").args([ROLE, "--loss-grace-ns=0"]);
         command.arg(format!("--channel={}", channel.as_raw_fd()));
@@ -124,7 +120,9 @@ impl Task<'_> {
         command.args(["--directory=/", "--"]).arg(self.program);
         command.args(self.arguments);
         command.envs(self.environment.iter().copied());
-        command.env_remove("NOTIFY_SOCKET").stdin(input);
+        command
+            .env_remove("NOTIFY_SOCKET")
+            .stdin(memory_file(self.input)?);
         pass_descriptors(&mut command, descriptors);
         begin_session(&mut command);
         Ok(command)

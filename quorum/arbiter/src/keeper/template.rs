@@ -17,8 +17,6 @@
 use super::job_transfer::{receive_descriptors, receive_job, send_descriptors, send_job};
 use super::keep::keep_with;
 use super::kept::{Job, keeper_command, new_channel};
-use super::pre_exec::{fork_sibling, pass_descriptors, take_inherited_fd};
-use super::spawned::SpawnedChild;
 use crate::host::realtime::{lock_memory, make_thread_preferred};
 use crate::process::threads;
 use nix::errno::Errno;
@@ -26,6 +24,8 @@ use nix::sys::signal::{Signal, killpg};
 use nix::sys::socket::{MsgFlags, recv};
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::{Pid, setpgid};
+use quorum_host::process::pre_exec::{fork_sibling, pass_descriptors, take_inherited_fd};
+use quorum_host::process::spawned::SpawnedChild;
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsRawFd, RawFd};

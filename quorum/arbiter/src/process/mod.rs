@@ -1,9 +1,7 @@
 //! Keeps a process working on a host that is short of memory, descriptors or threads.
 
-pub mod children;
 pub mod descriptors;
 pub mod memory;
-pub mod oom;
 pub mod periodic;
 pub mod process_name;
 #[cfg(feature = "roles")]

@@ -8,15 +8,12 @@ use super::{Outcome, Place, Trouble};
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::memfd::{MFdFlags, memfd_create};
-use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
-use quorum_arbiter::keeper::{SpawnedChild, descendants, unblock_signals};
-use quorum_arbiter::process::threads;
+use quorum_arbiter::keeper::{SpawnedChild, unblock_signals};
 use quorum_arbiter::process::threads::ReservedThread;
+use quorum_host::process::children;
 use std::ffi::OsStr;
-use std::fs::File;
-use std::io::{self, ErrorKind, PipeReader, Read, Seek, Write};
+use std::io::{self, ErrorKind, PipeReader, Read};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, Stdio};
@@ -38,10 +35,6 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between reports that the subprocess is still running, for callers that do not know its
 /// timeout.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Number of passes made to kill the descendants, since a new process can be forked while another
-/// is dying.
-const KILL_PASSES: u32 = 3;
 
 /// A callback that observes a running subprocess.
 pub(super) type Observer<'a> = dyn FnMut(Activity<'_>) -> Result<TimeoutAction, Trouble> + 'a;
@@ -133,7 +126,10 @@ impl Subprocess {
         let cannot = |error: io::Error| Trouble(format!("cannot run {name}: {error}"));
         let (out, their_out) = io::pipe().map_err(cannot)?;
         let (err, their_err) = io::pipe().map_err(cannot)?;
-        let input = standard_input(&self.input).map_err(cannot)?;
+        let input = match self.input.as_slice() {
+            [] => Stdio::null(),
+            bytes => children::memory_file(bytes).map_err(cannot)?.into(),
+        };
         self.command
             .stdin(input)
             .stdout(their_out)
@@ -168,17 +164,6 @@ impl Subprocess {
         let ended = running.end().map_err(cannot)?;
         final_output.map(|_heard| ended)
     }
-}
-
-/// Puts the input into a memory file. A pipe could block us if the child does not read it.
-fn standard_input(bytes: &[u8]) -> io::Result<Stdio> {
-    if bytes.is_empty() {
-        return Ok(Stdio::null());
-    }
-    let mut file = File::from(memfd_create(c"input", MFdFlags::MFD_CLOEXEC)?);
-    file.write_all(bytes)?;
-    file.rewind()?;
-    Ok(file.into())
 }
 
 struct RunningProcess {
@@ -272,38 +257,12 @@ impl RunningProcess {
     }
 
     /// Kills the child and its descendants. Returns `why` as an error, noting if the child hangs.
-    fn kill(mut self, why: String) -> Trouble {
+    fn kill(self, why: String) -> Trouble {
         let root = self.child.pid();
-        // Send SIGSTOP first, so that no process reacts to the death of another. Any of the
-        // processes may already have exited.
-        let _gone = killpg(root, Signal::SIGSTOP);
-        for _ in 0..KILL_PASSES {
-            for pid in descendants(root) {
-                let _gone = kill(pid, Signal::SIGKILL);
-            }
-        }
-        let _gone = killpg(root, Signal::SIGKILL);
-        self.child.kill();
-        let until = Instant::now() + KILL_TIMEOUT;
-        while self.is_alive() && Instant::now() < until {
-            self.out = None;
-            self.err = None;
-            if self.wait(KILL_TIMEOUT).is_err() {
-                break;
-            }
-        }
-        let hangs = self.is_alive();
-        let mut child = self.child;
-        if hangs {
-            // Without a thread, the child stays a zombie until this process exits.
-            let _reaper = threads::spawn("reaper", move || child.wait());
-        } else {
-            let _killed = child.wait();
-        }
-        Trouble(if hangs {
-            format!("{why}, but process {root} is stuck in the kernel")
-        } else {
+        Trouble(if children::kill(self.child, KILL_TIMEOUT) {
             why
+        } else {
+            format!("{why}, but process {root} is stuck in the kernel")
         })
     }
 

@@ -7,11 +7,11 @@ use super::account::Account;
 use crate::kinds::{Outcome, Trouble};
 use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::unistd::{AccessFlags, faccessat, geteuid};
-use quorum_arbiter::process::children::wait_within;
+use quorum_host::process::children;
 use std::fs::File;
-use std::io::{Read, read_to_string};
+use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -43,17 +43,12 @@ pub(super) fn verify(user: &str, paths: &[PathBuf]) -> Outcome {
 /// Runs the helper, which prints its objection. A helper that cannot run proves nothing about the
 /// paths, so that does not rule out the node. One that hangs does, because a start would hang too.
 fn run_helper(helper: &mut Command, user: &str, timeout: Duration) -> Outcome {
-    helper.stdin(Stdio::null()).stderr(Stdio::null());
-    let Ok(mut child) = helper.stdout(Stdio::piped()).spawn() else {
-        return Ok(());
-    };
-    let output = child.stdout.take();
-    let objection = match wait_within(child, timeout) {
-        Ok(Some(status)) if status.success() => output.and_then(|pipe| read_to_string(pipe).ok()),
-        Ok(None) => Some(format!(
+    let objection = match children::output(helper, b"", timeout) {
+        Ok(ended) if ended.status.success() => String::from_utf8(ended.stdout).ok(),
+        Err(why) if why.kind() == ErrorKind::TimedOut => Some(format!(
             "testing the permissions of the user {user} timed out after {timeout:?}"
         )),
-        Ok(Some(_)) | Err(_) => None,
+        Ok(_) | Err(_) => None,
     };
     objection
         .filter(|text| !text.is_empty())

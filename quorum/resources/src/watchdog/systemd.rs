@@ -2,34 +2,24 @@
 
 use nix::sys::socket::{ControlMessage, MsgFlags, UnixAddr, sendmsg};
 use quorum_arbiter::keeper::SpawnedChild;
+use quorum_host::systemd::{self, is_installed, is_running, systemctl};
 use scsi::host::files::{create_dirs, write_public};
 use std::fs::File;
 use std::io::{self, IoSlice, PipeWriter};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 const UNIT: &str = "qctl-watchdog.service";
 
 /// The runtime directory that the unit serves.
 const UNIT_RUN_DIR: &str = "/run/qctl";
 
-fn is_running() -> bool {
-    Path::new("/run/systemd/system").is_dir()
-}
-
 /// Returns the command that starts the keeper's unit, if that unit is installed for `run_dir`.
 pub(super) fn start_command(run_dir: &Path) -> Option<Command> {
-    let has_unit = |root: &&str| Path::new(root).join("systemd/system").join(UNIT).is_file();
-    let is_installed = ["/etc", "/run", "/usr/local/lib", "/usr/lib", "/lib"]
-        .iter()
-        .any(has_unit);
-    (run_dir == Path::new(UNIT_RUN_DIR) && is_running() && is_installed).then(|| {
-        let mut command = Command::new("systemctl");
-        command.args(["start", "--no-block", UNIT]);
-        command
-    })
+    let has_unit = run_dir == Path::new(UNIT_RUN_DIR) && is_running() && is_installed(UNIT);
+    has_unit.then(|| systemd::command(&["start", "--no-block", UNIT]))
 }
 
 /// Makes systemd keep the device open, and pass it to the next keeper if this one dies.
@@ -89,20 +79,12 @@ pub(super) fn disable_reboot_watchdog() -> io::Result<()> {
         directory.join("zz-qctl.conf"),
         "[Manager]\nRebootWatchdogSec=off\n",
     )?;
-    let mut reload = Command::new("systemctl");
-    reload.arg("daemon-reload").env_remove("NOTIFY_SOCKET");
-    reload.stdin(Stdio::null()).status().map(drop)
+    systemctl(&["daemon-reload"]).map(drop)
 }
 
 /// Returns whether systemd takes over the watchdog at a reboot, with its own long timeout.
 #[must_use]
 pub fn has_reboot_watchdog() -> bool {
-    let mut command = Command::new("systemctl");
-    command
-        .args(["show", "--value", "--property=RebootWatchdogUSec"])
-        .stdin(Stdio::null());
-    is_running()
-        && command
-            .output()
-            .is_ok_and(|shown| !matches!(shown.stdout.trim_ascii(), b"" | b"0"))
+    let show = ["show", "--value", "--property=RebootWatchdogUSec"];
+    is_running() && systemctl(&show).is_ok_and(|shown| !matches!(shown.trim(), "" | "0"))
 }

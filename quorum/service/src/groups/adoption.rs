@@ -14,7 +14,6 @@ use quorum_resources::kinds::unit::TimerUnits;
 use quorum_resources::kinds::{Outcome, Trouble, unit};
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -54,11 +53,10 @@ pub(crate) struct Adoption {
 impl Adoption {
     /// Starts the thread. `report` receives messages for the operator.
     pub(crate) fn start(report: impl Fn(String) + Send + 'static) -> io::Result<Self> {
-        let has_systemd = Path::new("/run/systemd/system").is_dir();
         let mut orders = None;
         let adopted = Results::default();
         let adopted_tx = adopted.sender();
-        if has_systemd {
+        if quorum_host::systemd::is_running() {
             let (orders_in, inbox) = channel();
             let thread = std::thread::Builder::new()
                 .name("adoption".into())

@@ -19,16 +19,14 @@ use crate::base::journal::{Event, Reader};
 use crate::groups::failures;
 use crate::roll;
 use delivery::{Deliveries, Shared};
-use quorum_arbiter::keeper::unblock_signals;
-use quorum_arbiter::process::children::wait_within;
-use quorum_arbiter::process::oom::spawn_unprotected;
 use quorum_core::alarms::Step;
 use quorum_core::database::Database;
 use quorum_core::ids::NodeNumber;
 use quorum_core::views::{Alert, is_chosen};
+use quorum_host::process::children;
 use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{io, thread};
@@ -279,25 +277,16 @@ impl Agent {
             .env("CRM_alert_recipient", &self.to)
             .envs(environment.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())
-            .stdout(Stdio::null());
-        let status = wait(spawn(&mut command).map_err(|why| why.to_string())?)?;
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .current_dir("/")
+            .process_group(0);
+        let status = children::status(&mut command, RUN_TIMEOUT).map_err(|why| why.to_string())?;
         status
             .success()
             .then_some(())
             .ok_or_else(|| status.to_string())
     }
-}
-
-fn spawn(command: &mut Command) -> io::Result<Child> {
-    command.env_remove("NOTIFY_SOCKET").current_dir("/");
-    unblock_signals(command);
-    spawn_unprotected(command.stderr(Stdio::null()).process_group(0))
-}
-
-/// Waits for the child to exit, and kills it on timeout.
-fn wait(child: Child) -> Result<ExitStatus, String> {
-    let status = wait_within(child, RUN_TIMEOUT).map_err(|why| why.to_string())?;
-    status.ok_or_else(|| format!("the program timed out after {RUN_TIMEOUT:?} and was killed"))
 }
 
 #[cfg(test)]

@@ -9,12 +9,12 @@ mod definition;
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::print_warning;
 use definition::Invocation;
-use quorum_arbiter::process::children::wait_within;
 use quorum_arbiter::process::process_name::own_program;
+use quorum_host::process::children;
+use quorum_host::systemd::systemctl;
 use std::collections::BTreeSet;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 /// Timeout for checking one unit, whose disk may not respond.
@@ -75,35 +75,27 @@ fn enabled_services(directory: &Path) -> BTreeSet<String> {
 }
 
 fn show(units: &BTreeSet<String>) -> io::Result<String> {
-    let output = Command::new("systemctl")
-        .args(["show", "--property", definition::PROPERTIES, "--"])
-        .args(units)
-        .stdin(Stdio::null())
-        .output()?;
-    if !output.status.success() {
-        let why = String::from_utf8_lossy(&output.stderr);
-        return Err(io::Error::other(format!("systemctl: {}", why.trim())));
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    let mut arguments = vec!["show", "--property", definition::PROPERTIES, "--"];
+    arguments.extend(units.iter().map(String::as_str));
+    systemctl(&arguments)
 }
 
 /// Returns what `qctl` prints if it refuses this command line.
 fn refusal(invocation: &Invocation) -> io::Result<Option<String>> {
-    let (mut printed, writer) = io::pipe()?;
-    let child = own_program()
+    let mut command = own_program();
+    command
         .args(&invocation.before)
         .args(["arbitrate", "--check-options"])
         .args(&invocation.after)
         .env_clear()
         .envs(&invocation.environment)
-        .current_dir(&invocation.directory)
-        .stdin(Stdio::null())
-        .stdout(writer.try_clone()?)
-        .stderr(writer)
-        .spawn()?;
-    let status = wait_within(child, CHECK_TIMEOUT)?;
-    let status = status.ok_or_else(|| io::Error::other("its disk does not respond"))?;
-    let mut text = String::new();
-    printed.read_to_string(&mut text)?;
-    Ok((!status.success()).then_some(text))
+        .current_dir(&invocation.directory);
+    let ended = match children::output(&mut command, b"", CHECK_TIMEOUT) {
+        Err(why) if why.kind() == io::ErrorKind::TimedOut => {
+            return Err(io::Error::other("its disk does not respond"));
+        }
+        ended => ended?,
+    };
+    let printed = [ended.stdout, ended.stderr].concat();
+    Ok((!ended.status.success()).then(|| String::from_utf8_lossy(&printed).into_owned()))
 }

@@ -80,7 +80,7 @@ pub fn take_stored_descriptor() -> io::Result<Option<File>> {
 pub fn make_thread_punctual() -> Vec<String> {
     use crate::host::realtime::{lock_memory, make_thread_urgent};
     memory::lock(Code::All);
-    crate::process::oom::protect();
+    quorum_host::process::oom::protect();
     let denials = [lock_memory(), make_thread_urgent()]
         .into_iter()
         .filter_map(Result::err);

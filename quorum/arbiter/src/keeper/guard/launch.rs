@@ -8,10 +8,10 @@
 //! of the program, that needs no file, and shares the code's memory with the other processes.
 
 use super::super::job_transfer::send_descriptors;
-use super::super::pre_exec::pass_descriptors;
-use super::super::spawned::SpawnedChild;
 use super::ROLE;
 use super::table::Table;
+use quorum_host::process::pre_exec::pass_descriptors;
+use quorum_host::process::spawned::SpawnedChild;
 use std::ffi::{CStr, OsStr};
 use std::fs::File;
 use std::io::{self, Read};

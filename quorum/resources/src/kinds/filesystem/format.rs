@@ -1,12 +1,9 @@
 //! Detects the file system on a disk, and formats an empty disk.
 
 use super::super::Trouble;
-use nix::sys::memfd::{MFdFlags, memfd_create};
-use quorum_arbiter::keeper::SpawnedChild;
-use quorum_arbiter::process::children::wait_watched;
 use quorum_host::content;
 use quorum_host::driver::{self, Driver};
-use std::fs::File;
+use quorum_host::process::children;
 use std::io::{self, Read, Seek};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -110,15 +107,13 @@ impl Format {
         let mut command = Command::new(program);
         command.args(arguments).arg(device).process_group(0);
         command.stdin(Stdio::null()).stdout(Stdio::null());
-        let errors = memfd_create(c"errors", MFdFlags::MFD_CLOEXEC);
-        let mut errors = File::from(errors.map_err(|errno| failed(errno.into()))?);
+        let mut errors = children::memory_file(b"").map_err(failed)?;
         command.stderr(errors.try_clone().map_err(failed)?);
-        let child = SpawnedChild::start(&mut command).map_err(failed)?;
         // Formatting a large disk takes minutes. Report progress to show that the worker process is
         // alive.
         let progress = format!("formatting {} as {word}", device.display());
         report(&progress);
-        let ended = wait_watched::<Trouble>(child, PROGRESS_INTERVAL, || {
+        let ended = children::watched::<Trouble>(&mut command, PROGRESS_INTERVAL, || {
             report(&progress);
             Ok(())
         });

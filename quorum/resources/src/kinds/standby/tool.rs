@@ -2,9 +2,8 @@
 
 use crate::kinds::subprocess::{SEARCH_PATH, last_line};
 use crate::kinds::{Outcome, Trouble};
-use nix::sys::memfd::{MFdFlags, memfd_create};
-use quorum_arbiter::keeper::{SpawnedChild, die_with_parent, unblock_signals};
-use quorum_arbiter::process::children::wait_watched;
+use quorum_arbiter::keeper::{die_with_parent, unblock_signals};
+use quorum_host::process::children;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
@@ -15,8 +14,6 @@ use std::time::{Duration, Instant};
 
 /// Number of trailing output bytes that are read.
 const OUTPUT_MAX: u64 = 8 << 10;
-/// Maximum size of an output that is read in full.
-const LISTING_MAX: usize = 16 << 20;
 const REPORT_EVERY: Duration = Duration::from_millis(200);
 /// Timeout of a short-running tool.
 const SHORT_RUN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -42,14 +39,9 @@ pub(in crate::kinds) fn run_short(command: &mut Command) -> Result<String, Troub
 /// Like [`run_short`], for a listing of which no line may be lost.
 pub(in crate::kinds) fn run_for_output(command: &mut Command) -> Result<String, Trouble> {
     let output = run_short_to_file(command)?;
-    let read = || {
-        let length = usize::try_from(output.metadata()?.len()).ok();
-        let length = length.filter(|length| *length <= LISTING_MAX);
-        let mut bytes = vec![0; length.ok_or(io::ErrorKind::FileTooLarge)?];
-        output.read_exact_at(&mut bytes, 0)?;
-        io::Result::Ok(String::from_utf8_lossy(&bytes).into_owned())
-    };
-    read().map_err(|why| {
+    let text =
+        children::contents(&output).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    text.map_err(|why| {
         Trouble(format!(
             "cannot read the output of {}: {why}",
             name(command)
@@ -86,15 +78,13 @@ fn run_to_file(
 ) -> Result<File, Trouble> {
     let name = name(command);
     let cannot = |error: io::Error| Trouble(format!("cannot run {name}: {error}"));
-    let output = memfd_create(c"output", MFdFlags::MFD_CLOEXEC);
-    let output = File::from(output.map_err(|errno| cannot(errno.into()))?);
+    let output = children::memory_file(b"").map_err(cannot)?;
     command.stdout(output.try_clone().map_err(cannot)?);
     command.stderr(output.try_clone().map_err(cannot)?);
     // The tool must not still be running when the service restarts.
     die_with_parent(command);
-    let child = SpawnedChild::start(command).map_err(cannot)?;
     let report = || watch(last_line(&tail(&output)).unwrap_or_default());
-    let status = wait_watched(child, REPORT_EVERY, report)?.map_err(cannot)?;
+    let status = children::watched(command, REPORT_EVERY, report)?.map_err(cannot)?;
     if status.success() {
         return Ok(output);
     }

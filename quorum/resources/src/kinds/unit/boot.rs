@@ -2,9 +2,10 @@
 
 use super::name;
 use super::systemd::{LoadedUnit, Systemd, SystemdError};
+use quorum_host::process::children::{self, TOOL_TIMEOUT};
 use std::fs::read_dir;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 /// The helper that `systemctl` calls for SysV scripts in /etc/init.d.
 const SYSV_INSTALL_HELPER: &str = "/lib/systemd/systemd-sysv-install";
@@ -62,8 +63,7 @@ pub(super) fn disable_namesake_script(unit: &str) -> Option<String> {
 /// Disables a SysV script, and returns whether that has succeeded.
 fn disable_script(script: &str) -> bool {
     let mut command = Command::new(SYSV_INSTALL_HELPER);
-    command.args(["disable", script]).stdin(Stdio::null());
-    command.output().is_ok_and(|done| done.status.success())
+    children::run(command.args(["disable", script]), TOOL_TIMEOUT).is_ok()
 }
 
 /// Returns the script in /etc/init.d from which the unit was generated.

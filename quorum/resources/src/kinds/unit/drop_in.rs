@@ -22,13 +22,11 @@
 //! file if the content is not what it expects. New settings therefore go into a second file.
 
 use super::name::{is_socket, is_timer};
+use quorum_host::systemd::RUNTIME_UNITS;
 use scsi::host::files::{Readers, create_dirs, open_for, write_public};
 use std::fs::{File, read_to_string, remove_dir, remove_file};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-
-/// systemd's directory for runtime unit files.
-const RUNTIME_UNITS: &str = "/run/systemd/system";
 
 /// The names of our drop-in files. They sort last, so their settings override other drop-ins.
 const FILE: &str = "zz-qctl.conf";

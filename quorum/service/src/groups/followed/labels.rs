@@ -4,6 +4,7 @@
 //! directory, unless the policy has another label for its path.
 
 use quorum_host::pinned::{Pinned, split};
+use quorum_host::process::children::{self, TOOL_TIMEOUT};
 use rustix::fs::{XattrFlags, getxattr, lsetxattr};
 use std::io;
 use std::path::Path;
@@ -47,11 +48,8 @@ fn kind_of(file: &Pinned) -> Option<&'static str> {
 fn policy_label(path: &Path, kind: &str) -> Option<Vec<u8>> {
     Path::new("/sys/fs/selinux/enforce").metadata().ok()?;
     let mut command = Command::new("matchpathcon");
-    let output = command
-        .args(["-n", "-N", "-m", kind, "--"])
-        .arg(path)
-        .output()
-        .ok()?;
-    let label = output.stdout.trim_ascii();
-    (output.status.success() && label.contains(&b':')).then(|| [label, b"\0"].concat())
+    command.args(["-n", "-N", "-m", kind, "--"]).arg(path);
+    let printed = children::run(&mut command, TOOL_TIMEOUT).ok()?;
+    let label = printed.trim_ascii();
+    label.contains(&b':').then(|| [label, b"\0"].concat())
 }

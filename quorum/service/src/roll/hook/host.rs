@@ -3,13 +3,14 @@
 use super::{inhibitors, notes, runner};
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::places::HOST_FILES;
-use quorum_arbiter::keeper::{SpawnedChild, begin_session, unblock_signals};
-use quorum_resources::check_program::describe_exit;
+use quorum_arbiter::keeper::{SpawnedChild, begin_session};
+use quorum_host::process::children::{self, TOOL_TIMEOUT};
+use quorum_host::systemd;
 use scsi::host::files::{Readers, create_for, write_public};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 /// The runner's identifier in the journal, and the prefix of its unit's name.
@@ -33,9 +34,6 @@ const UNIT_PROPERTIES: [&str; 6] = [
 /// unreachable network mount.
 const SYSTEM_DIRS: [&str; 6] = ["/", "/boot", "/etc", "/opt", "/usr", "/var"];
 
-/// Maximum length of a tool's error message in a report, in characters.
-const MESSAGE_CHARS_MAX: usize = 160;
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Systemd,
@@ -55,7 +53,7 @@ impl Host {
     pub(super) fn new(program: PathBuf, places: Places) -> Self {
         let kind = if places != Places::of_host() {
             Kind::Simulated
-        } else if Path::new("/run/systemd/system").is_dir() {
+        } else if systemd::is_running() {
             Kind::Systemd
         } else {
             Kind::OtherInit
@@ -175,8 +173,7 @@ impl Host {
     pub(super) fn reboot(&self) -> io::Result<()> {
         match self.kind {
             Kind::Systemd => {
-                let mut command = Command::new("systemctl");
-                command.args(["--no-ask-password", "reboot"]);
+                let mut command = systemd::command(&["--no-ask-password", "reboot"]);
                 // A soft reboot would keep the kernel, and the boot id.
                 command.env("SYSTEMCTL_SKIP_AUTO_SOFT_REBOOT", "1");
                 run_tool(&mut command)
@@ -190,22 +187,14 @@ impl Host {
 }
 
 fn is_shutting_down() -> bool {
-    let state = Command::new("systemctl").arg("is-system-running").output();
+    let state = children::output(
+        &mut systemd::command(&["is-system-running"]),
+        b"",
+        TOOL_TIMEOUT,
+    );
     state.is_ok_and(|state| state.stdout.trim_ascii() == b"stopping")
 }
 
-/// Runs a system tool, and returns its output, or an error with its first message.
 fn run_tool(command: &mut Command) -> io::Result<Vec<u8>> {
-    let name = command.get_program().display().to_string();
-    unblock_signals(command);
-    let output = command.env_remove("NOTIFY_SOCKET").output();
-    let output = output.map_err(|why| io::Error::other(format!("cannot run {name}: {why}")))?;
-    if output.status.success() {
-        return Ok(output.stdout);
-    }
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    let first_line = stderr.chars().take_while(|c| !c.is_control());
-    let message: String = first_line.take(MESSAGE_CHARS_MAX).collect();
-    let exit = describe_exit(output.status);
-    Err(io::Error::other(format!("{name} {exit}: {message}")))
+    children::run(command, TOOL_TIMEOUT)
 }

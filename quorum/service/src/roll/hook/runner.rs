@@ -10,8 +10,9 @@ use quorum_arbiter::host::boot_id;
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::keeper::{default_sigchld, unblock_signals};
 use quorum_core::roll::Outcome;
+use quorum_host::process::children::describe_exit;
 use quorum_net::files;
-use quorum_resources::check_program::{describe_exit, locate};
+use quorum_resources::check_program::locate;
 use std::io;
 use std::process::{Command, ExitStatus};
 

@@ -6,12 +6,12 @@
 
 use crate::base::journal::Event;
 use quorum_core::alarms::Failure;
+use quorum_host::process::children;
 use quorum_net::files;
 use serde_json::json;
-use std::io::{Read, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Command, Output};
 
 pub(super) const PROGRAM: &str = "curl";
 
@@ -57,20 +57,11 @@ pub(super) fn post(
         quote_for_curl(&body.to_string())
     );
     let mut curl = Command::new(PROGRAM);
-    curl.args(CURL_OPTIONS.split(' '));
-    curl.stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut curl =
-        super::spawn(&mut curl).map_err(|why| (Failure::Temporary, format!("{PROGRAM}: {why}")))?;
-    if let Some(mut input) = curl.stdin.take() {
-        // If `curl` does not read its input, its exit status gives the reason.
-        drop(input.write_all(request.as_bytes()));
-    }
-    let output = curl.stdout.take();
-    let status = super::wait(curl).map_err(|why| (Failure::Temporary, why))?;
-    let mut answer = String::new();
-    if let Some(output) = output {
-        drop(output.take(16).read_to_string(&mut answer));
-    }
+    curl.args(CURL_OPTIONS.split(' ')).current_dir("/");
+    let Output { status, stdout, .. } =
+        children::output(&mut curl, request.as_bytes(), super::RUN_TIMEOUT)
+            .map_err(|why| (Failure::Temporary, why.to_string()))?;
+    let answer = String::from_utf8_lossy(&stdout).into_owned();
     let why = match status.code() {
         Some(0) if answer.starts_with('2') => return Ok(()),
         Some(0) => format!("the server returned HTTP status {answer}"),

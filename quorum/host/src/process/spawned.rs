@@ -5,21 +5,24 @@
 //! adopted, so this module records the spawned ones. These include the keepers: while a keeper
 //! lives, its command's processes remain its descendants.
 
+use super::oom::spawn_unprotected;
 use super::pre_exec::restore_file_limit;
-use crate::process::oom::spawn_unprotected;
+use crate::proc::{children, descendants};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::Pid;
-use quorum_host::proc::{children, descendants};
 use std::collections::BTreeSet;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, ExitStatus};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 
-/// The PIDs of spawned children. Locked while spawning, reaping or identifying orphans.
+/// The PIDs of spawned children. Locked while reaping or identifying orphans.
 static SPAWNED_PIDS: Mutex<BTreeSet<Pid>> = Mutex::new(BTreeSet::new());
+
+/// Shared until a new child is recorded, so that an `exec` that hangs delays no other child.
+static SPAWNING: RwLock<()> = RwLock::new(());
 
 fn lock_spawned_pids() -> MutexGuard<'static, BTreeSet<Pid>> {
     SPAWNED_PIDS.lock().unwrap_or_else(PoisonError::into_inner)
@@ -42,11 +45,10 @@ impl SpawnedChild {
     /// Returns the errors of [`Command::spawn`].
     pub fn start(command: &mut Command) -> io::Result<Self> {
         restore_file_limit(command);
-        let mut started = lock_spawned_pids();
+        let _spawning = SPAWNING.read();
         let child = spawn_unprotected(command)?;
         let pid = Pid::from_raw(child.id().cast_signed());
-        started.insert(pid);
-        drop(started);
+        lock_spawned_pids().insert(pid);
         Ok(Self {
             child: Some(child),
             pid,
@@ -55,9 +57,7 @@ impl SpawnedChild {
     }
 
     /// Records the child that `fork` creates, before it can be taken for an orphan.
-    pub(super) fn register(
-        fork: impl FnOnce() -> io::Result<Option<Pid>>,
-    ) -> io::Result<Option<Self>> {
+    pub fn register(fork: impl FnOnce() -> io::Result<Option<Pid>>) -> io::Result<Option<Self>> {
         let mut started = lock_spawned_pids();
         let pid = fork()?;
         started.extend(pid);
@@ -75,7 +75,7 @@ impl SpawnedChild {
     }
 
     /// Returns the child's PID, or `None` once it has been reaped and the PID may be reused.
-    pub(super) fn unreaped_pid(&self) -> Option<Pid> {
+    pub fn unreaped_pid(&self) -> Option<Pid> {
         (!self.is_reaped).then_some(self.pid)
     }
 
@@ -116,14 +116,15 @@ fn reap(child: Pid) -> io::Result<ExitStatus> {
 }
 
 /// Waits until the child has exited, without reaping it.
-pub(super) fn wait_for_exit(child: Pid) {
+pub fn wait_for_exit(child: Pid) {
     let ended = WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT;
     while waitid(Id::Pid(child), ended) == Err(Errno::EINTR) {}
 }
 
 /// Sends SIGKILL once to every process adopted from a dead keeper. Returns `true` if there was
 /// none.
-pub(super) fn kill_orphans() -> bool {
+pub fn kill_orphans() -> bool {
+    let _no_new_child = SPAWNING.write();
     let started = lock_spawned_pids();
     let mut none_left = true;
     for orphan in children(Pid::this()) {

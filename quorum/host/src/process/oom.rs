@@ -3,13 +3,13 @@
 //! Children inherit the score adjustment, so `OOMScoreAdjust=` in the service's unit would protect
 //! every group too. Instead, each process lowers its own, and restores it for its children.
 
-use crate::keeper::pre_exec::set_oom_adjustment;
+use super::pre_exec::set_oom_adjustment;
 use std::os::unix::fs::MetadataExt;
 use std::process::{Child, Command};
 use std::sync::OnceLock;
 use std::{fs, io};
 
-pub(crate) const OWN_FILE: &str = "/proc/self/oom_score_adj";
+pub(super) const OWN_FILE: &str = "/proc/self/oom_score_adj";
 
 /// With this adjustment, a process is chosen first only if it has nearly all memory itself.
 const PROTECTED: i32 = -900;
@@ -33,7 +33,7 @@ pub fn protect() {
 ///
 /// # Errors
 /// Returns the errors of [`Command::spawn`].
-pub fn spawn_unprotected(command: &mut Command) -> io::Result<Child> {
+pub(super) fn spawn_unprotected(command: &mut Command) -> io::Result<Child> {
     unprotect(command);
     let child = command.spawn()?;
     if let Some(adjustment) = FOR_CHILDREN.get() {
@@ -48,7 +48,7 @@ pub fn spawn_unprotected(command: &mut Command) -> io::Result<Child> {
 }
 
 /// Makes a child of the same user drop this process's protection before `exec`.
-pub(crate) fn unprotect(command: &mut Command) {
+pub fn unprotect(command: &mut Command) {
     if let Some(adjustment) = FOR_CHILDREN.get() {
         set_oom_adjustment(command, adjustment);
     }

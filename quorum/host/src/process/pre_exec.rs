@@ -128,7 +128,7 @@ pub fn raise_file_limit() {
 }
 
 /// Gives the child the limit that applied before [`raise_file_limit`].
-pub(crate) fn restore_file_limit(child: &mut Command) {
+pub(super) fn restore_file_limit(child: &mut Command) {
     if let Some((soft, hard)) = ORIGINAL_FILE_LIMITS.get().copied() {
         let limit = move || Ok(setrlimit(Resource::RLIMIT_NOFILE, soft, hard)?);
         // SAFETY: the hook makes one system call between fork and exec, and neither allocates nor
@@ -138,13 +138,9 @@ pub(crate) fn restore_file_limit(child: &mut Command) {
 }
 
 /// Sets the child's OOM score adjustment, if the child may do so.
-pub(crate) fn set_oom_adjustment(child: &mut Command, adjustment: &'static str) {
+pub(super) fn set_oom_adjustment(child: &mut Command, adjustment: &'static str) {
     let adjust = move || {
-        let file = open(
-            crate::process::oom::OWN_FILE,
-            OFlag::O_WRONLY,
-            Mode::empty(),
-        );
+        let file = open(super::oom::OWN_FILE, OFlag::O_WRONLY, Mode::empty());
         let _denied = file.and_then(|file| write(&file, adjustment.as_bytes()));
         Ok(())
     };
@@ -164,7 +160,7 @@ pub fn unblock_signals(child: &mut Command) {
 
 /// Lets the child and its descendants inherit `descriptors` under their current numbers. No other
 /// child gets them, even if it is spawned concurrently.
-pub(crate) fn pass_descriptors(child: &mut Command, descriptors: Vec<OwnedFd>) {
+pub fn pass_descriptors(child: &mut Command, descriptors: Vec<OwnedFd>) {
     let keep_open = move || {
         for descriptor in &descriptors {
             fcntl(descriptor, FcntlArg::F_SETFD(FdFlag::empty()))?;
@@ -177,7 +173,7 @@ pub(crate) fn pass_descriptors(child: &mut Command, descriptors: Vec<OwnedFd>) {
 }
 
 /// Takes ownership of a descriptor that was inherited or received from the parent.
-pub(crate) fn take_inherited_fd(number: RawFd) -> nix::Result<OwnedFd> {
+pub fn take_inherited_fd(number: RawFd) -> nix::Result<OwnedFd> {
     // SAFETY: the parent has passed this descriptor across exec or over a socket, and nothing else
     // in this process owns it.
     let descriptor = unsafe { OwnedFd::from_raw_fd(number) };
@@ -186,7 +182,7 @@ pub(crate) fn take_inherited_fd(number: RawFd) -> nix::Result<OwnedFd> {
 }
 
 /// Moves the child into a cgroup before exec. `procs_file` is the cgroup's `cgroup.procs`.
-pub(crate) fn enter_cgroup(child: &mut Command, procs_file: File) {
+pub fn enter_cgroup(child: &mut Command, procs_file: File) {
     let enter = move || Ok(write(&procs_file, b"0").map(drop)?);
     // SAFETY: the hook makes one system call between fork and exec, and neither allocates nor
     // locks.
@@ -199,7 +195,7 @@ pub(crate) fn enter_cgroup(child: &mut Command, procs_file: File) {
 ///
 /// The caller must be single-threaded: until exec the child is a copy of this process, and might
 /// need a lock that another thread holds.
-pub(crate) fn spawn_in_cgroup(child: &mut Command, group: &File) -> io::Result<Option<Pid>> {
+pub fn spawn_in_cgroup(child: &mut Command, group: &File) -> io::Result<Option<Pid>> {
     /// Since Linux 5.7.
     const CLONE_INTO_CGROUP: u64 = 0x2_0000_0000;
     let cgroup = u64::try_from(group.as_raw_fd()).map_err(io::Error::other)?;
@@ -226,8 +222,8 @@ pub(crate) fn spawn_in_cgroup(child: &mut Command, group: &File) -> io::Result<O
 }
 
 /// Forks this single-threaded process, and makes the copy a child of this process's parent. Returns
-/// what [`clone_process`] does.
-pub(super) fn fork_sibling() -> Option<i32> {
+/// zero in the copy and its PID in the caller, or `None` if the kernel refuses.
+pub fn fork_sibling() -> Option<i32> {
     // The copy inherits the exit signal.
     clone_process(libc::CLONE_PARENT.cast_unsigned().into(), 0, 0)
 }
