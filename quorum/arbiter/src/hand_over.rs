@@ -7,8 +7,8 @@
 //! Invariant: a request names one term by its key, so one that is left behind ends no other.
 
 use crate::arbiter::host_file_name;
-use crate::host::files::DEFAULT_MODE;
 use crate::host::presence::Presence;
+use quorum_host::files::DEFAULT_MODE;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::{self, Read, Write};

@@ -3,6 +3,8 @@
 //!
 //! Nothing here knows who owns a disk. The callers decide when a host may mount or must stop.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "for drivers"))]
+
 pub mod address;
 pub mod btrfs;
 pub mod clock;
@@ -10,6 +12,7 @@ pub mod conflict;
 pub mod content;
 pub mod delegation;
 pub mod driver;
+pub mod files;
 pub mod in_use;
 pub mod mount_calls;
 pub mod mounting;

@@ -1,6 +1,6 @@
 //! Atomic file operations: a file is either complete or absent.
 
-pub use quorum_arbiter::host::files::{replace, sync_parent_dir, with_suffix, write_new};
+pub use quorum_host::files::{replace, sync_parent_dir, with_suffix, write_new};
 
 use crate::random;
 use std::fs::{self, File};

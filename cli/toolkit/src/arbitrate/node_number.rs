@@ -2,10 +2,9 @@
 //! stable across restarts. If another host turns out to have the same, a random one is stored.
 
 use quorum_arbiter::arbiter::host_file_name;
-use quorum_arbiter::host::files;
-use quorum_arbiter::host::files::DEFAULT_MODE;
 use quorum_arbiter::host::random::random_u32;
 use quorum_arbiter::setup::{state_dir_of, unique_name};
+use quorum_host::files::{self, DEFAULT_MODE};
 use quorum_protocol::arbitration::NodeNumber;
 use scsi::disk::{AccessMethod, Disk};
 use scsi::hash::fnv1a64;

@@ -5,8 +5,9 @@ use super::runtime_dir;
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use crate::disk::session::{Reading, Session};
+use quorum_host::files::publish;
 use scsi::hash::fnv1a64;
-use scsi::host::files::{create_dirs, write_public};
+use scsi::host::files::create_dirs;
 use scsi::procedures::own::Attribution;
 use scsi::reservation::{Key, PersistentState};
 use serde::{Deserialize, Serialize};
@@ -102,10 +103,8 @@ impl UnfenceRecord {
             seen: self.seen.clone(),
         };
         // The watchdog's test may read the record at any time.
-        let draft = directory.join(format!("unfencing-{}", std::process::id()));
-        let written = create_dirs(directory)
-            .and_then(|()| write_public(&draft, serde_json::to_vec(&kept)?))
-            .and_then(|()| std::fs::rename(&draft, &path));
+        let written =
+            create_dirs(directory).and_then(|()| publish(&path, serde_json::to_vec(&kept)?));
         written.map_err(|error| {
             Failure::new(
                 Exit::CannotOpen,

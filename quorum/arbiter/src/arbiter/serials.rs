@@ -17,10 +17,9 @@
 //!   value, once per process.
 
 use super::names::file_name;
-use crate::host::files;
-use crate::host::files::DEFAULT_MODE;
 use crate::host::random::random_u32;
 use nix::fcntl::{Flock, FlockArg};
+use quorum_host::files::{self, DEFAULT_MODE};
 use quorum_protocol::arbitration::{ClusterTag, FIRST_CANARY_SERIAL, NodeNumber};
 use scsi::host::files::create_dirs;
 use scsi::host::lock_file;

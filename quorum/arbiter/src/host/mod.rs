@@ -12,7 +12,6 @@
 
 mod boot;
 pub mod epoch_file;
-pub mod files;
 #[cfg(feature = "cluster")]
 pub mod node_files;
 pub mod panics;

@@ -3,9 +3,9 @@
 //!
 //! Invariant: the writer keeps its file locked, so an unlocked file was left by a killed process.
 
-use super::files::DEFAULT_MODE;
 use crate::hand_over::{Successor, take_request};
 use crate::rehearsal::Takeover;
+use quorum_host::files::DEFAULT_MODE;
 use quorum_host::pinned::split;
 use scsi::host::files::{Readers, create_for};
 use scsi::host::lock_file::has_writers;

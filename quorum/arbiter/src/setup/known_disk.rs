@@ -7,8 +7,7 @@
 
 use super::SetupError;
 use crate::arbiter::host_file_name;
-use crate::host::files;
-use crate::host::files::DEFAULT_MODE;
+use quorum_host::files::{self, DEFAULT_MODE};
 use scsi::disk::{AccessMethod, Disk, has_name, has_typed_name};
 use scsi::host::files::create_dirs;
 use scsi::linux::{Listed, ListedKind, Roots};

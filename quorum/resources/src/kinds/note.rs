@@ -10,8 +10,9 @@
 
 use super::{Outcome, Place, Trouble};
 use quorum_arbiter::host::confined_runtime_dir;
-use scsi::host::files::{create_dirs, write_public};
-use std::fs::{read_dir, read_to_string, remove_file, rename};
+use quorum_host::files::publish;
+use scsi::host::files::create_dirs;
+use std::fs::{read_dir, read_to_string, remove_file};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -109,11 +110,9 @@ impl Note {
     pub(super) fn put(&self, stage: Stage, detail: &str) -> Outcome {
         let word = STAGE_KEYWORDS.iter().find(|(known, _)| *known == stage);
         let word = word.map_or("", |(_, word)| word);
-        let new = self.path.with_extension(nix::unistd::gettid().to_string());
         let directory = self.path.parent().map_or(Ok(()), create_dirs);
         directory
-            .and_then(|()| write_public(&new, format!("{}{word} {detail}\n", self.text)))
-            .and_then(|()| rename(&new, &self.path))
+            .and_then(|()| publish(&self.path, format!("{}{word} {detail}\n", self.text)))
             .map_err(|error| Trouble(format!("{}: {error}", self.path.display())))
     }
 

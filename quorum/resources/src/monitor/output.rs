@@ -11,8 +11,8 @@
 //! * a command that was ready and was asked to stop has not failed, and leaves the file unchanged.
 
 use nix::errno::Errno;
-use scsi::host::files::{Readers, create_for};
-use std::fs::{self, DirBuilder};
+use quorum_host::files::publish_with;
+use std::fs::DirBuilder;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::DirBuilderExt;
@@ -99,14 +99,12 @@ fn write_to_stderr(mut bytes: &[u8]) {
 
 /// Replaces an output file, which only this user can read.
 pub fn save(file: &Path, tail: &[u8]) -> io::Result<()> {
-    let (Some(group), Some(resource)) = (file.parent(), file.file_name()) else {
+    let Some(group) = file.parent() else {
         return Ok(());
     };
     let mut builder = DirBuilder::new();
     builder.recursive(true).mode(0o700).create(group)?;
-    let new = group.join(format!(".{}", resource.display()));
-    create_for(Readers::Owner, &new)?.write_all(tail)?;
-    fs::rename(new, file)
+    publish_with(file, 0o600, |new| new.write_all(tail))
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use super::gate::Gate;
 use super::mounts::{self, Volume};
 use super::servers::{self, Destination};
 use quorum_core::ids::Position;
+use quorum_host::files::publish;
 use quorum_host::mounts::Table;
 use scsi::host::files::{create_dirs, write_public};
 use serde::{Deserialize, Serialize};
@@ -144,9 +145,10 @@ impl Record {
     }
 
     fn write(&self, run_dir: &Path) -> io::Result<()> {
-        let new = file(run_dir, &self.group, "new");
-        write_public(&new, serde_json::to_vec(self)?)?;
-        fs::rename(new, file(run_dir, &self.group, "json"))
+        publish(
+            &file(run_dir, &self.group, "json"),
+            serde_json::to_vec(self)?,
+        )
     }
 
     /// Removes the gate and the record.

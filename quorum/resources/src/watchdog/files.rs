@@ -3,10 +3,10 @@
 use super::protocol::{Settings, read_json};
 use quorum_arbiter::keeper::deadline::Deadline;
 use quorum_core::Instant;
-use scsi::host::files::write_public;
+use quorum_host::files::publish;
 use scsi::host::lock_file;
 use serde::{Deserialize, Serialize};
-use std::fs::{self, DirBuilder, File};
+use std::fs::{DirBuilder, File};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::DirBuilderExt;
@@ -83,8 +83,7 @@ impl Files {
     }
 
     pub(super) fn store(&self, stored: &Stored) -> io::Result<()> {
-        write_public(self.path("state.new"), serde_json::to_vec(stored)?)?;
-        fs::rename(self.path("state.new"), self.path("state"))
+        publish(&self.path("state"), serde_json::to_vec(stored)?)
     }
 
     /// Records that the service froze a resource after `at`, because its monitor had not.

@@ -5,8 +5,8 @@
 
 use super::petting::Shared;
 use super::protocol::{Test, read_json};
-use quorum_arbiter::host::files::DEFAULT_MODE;
-use quorum_arbiter::host::{boot_id, files, now};
+use quorum_arbiter::host::{boot_id, now};
+use quorum_host::files::{self, DEFAULT_MODE};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io;

@@ -13,6 +13,7 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::Position;
 use quorum_core::views::{Group, Views};
+use quorum_host::files::publish_with;
 use scsi::host::files::{Readers, create_dirs, open_for};
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -100,20 +101,25 @@ impl Rights {
         self.groups.retain(|name, _| groups.contains_key(name));
         for (name, assigned) in groups {
             if self.groups.get(&name).and_then(Option::as_ref) != Some(&assigned) {
-                let mut file = self.create_public_file(".new")?;
-                file.set_len(0)?;
-                io::Write::write_all(&mut file, &serde_json::to_vec(&assigned)?)?;
-                fs::rename(self.dir.join(".new"), self.dir.join(&name))?;
+                self.create_public_dir()?;
+                publish_with(&self.dir.join(&name), 0o644, |file| {
+                    file.set_permissions(Permissions::from_mode(0o644))?;
+                    io::Write::write_all(file, &serde_json::to_vec(&assigned)?)
+                })?;
                 self.groups.insert(name, Some(assigned));
             }
         }
         Ok(())
     }
 
+    fn create_public_dir(&self) -> io::Result<()> {
+        create_dirs(&self.dir)?;
+        fs::set_permissions(&self.dir, Permissions::from_mode(0o755))
+    }
+
     /// Opens a file that every user may read, whatever the umask is.
     fn create_public_file(&self, name: &str) -> io::Result<File> {
-        create_dirs(&self.dir)?;
-        fs::set_permissions(&self.dir, Permissions::from_mode(0o755))?;
+        self.create_public_dir()?;
         let mut options = File::options();
         options.write(true).create(true).truncate(false);
         let file = open_for(Readers::Everyone, &mut options, &self.dir.join(name))?;

@@ -4,10 +4,9 @@
 //! file, which only makes a bound wider.
 
 use minicbor::{Decode, Encode};
-use quorum_arbiter::host::files;
-use quorum_arbiter::host::files::DEFAULT_MODE;
 use quorum_core::history::{Downtime, LatencyLog, Snapshot, Update};
 use quorum_core::wire;
+use quorum_host::files::{self, DEFAULT_MODE};
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};

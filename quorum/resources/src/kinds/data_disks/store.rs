@@ -4,10 +4,11 @@ use crate::kinds::{Outcome, Place, Trouble};
 use quorum_arbiter::host::confined_runtime_dir;
 use quorum_core::data_disks::Holdings;
 use quorum_core::resource::Unit;
+use quorum_host::files::publish;
 use quorum_host::multipath::UnqueuedMaps;
 use quorum_host::stack::entries;
-use scsi::host::files::{create_dirs, write_public};
-use std::fs::{read, remove_file, rename};
+use scsi::host::files::create_dirs;
+use std::fs::{read, remove_file};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
@@ -35,7 +36,14 @@ impl Store {
 
     /// Reads the holdings of all groups.
     pub fn list(&self) -> impl Iterator<Item = Holdings> + use<> {
-        entries(&self.0.join(GROUPS)).filter_map(|path| Holdings::from_bytes(&read(path).ok()?))
+        // A file that is being written has no group's name yet.
+        let is_named = |path: &PathBuf| {
+            path.file_name()
+                .is_some_and(|name| !name.as_encoded_bytes().starts_with(b"."))
+        };
+        entries(&self.0.join(GROUPS))
+            .filter(is_named)
+            .filter_map(|path| Holdings::from_bytes(&read(path).ok()?))
     }
 
     /// Replaces a group's holdings atomically.
@@ -73,16 +81,11 @@ impl Store {
     }
 
     fn put(&self, kind: &str, name: &str, bytes: Option<&[u8]>) -> Outcome {
-        let (path, new) = (
-            self.0.join(kind).join(name),
-            self.0.join(format!("{kind}-{name}")),
-        );
+        let path = self.0.join(kind).join(name);
         let unless_gone =
             |why: io::Error| (why.kind() == ErrorKind::NotFound).then_some(()).ok_or(why);
         let done = match bytes {
-            Some(bytes) => create_dirs(self.0.join(kind))
-                .and_then(|()| write_public(&new, bytes))
-                .and_then(|()| rename(&new, &path)),
+            Some(bytes) => create_dirs(self.0.join(kind)).and_then(|()| publish(&path, bytes)),
             None => remove_file(&path).or_else(unless_gone),
         };
         done.map_err(|why| Trouble(format!("{}: {why}", path.display())))

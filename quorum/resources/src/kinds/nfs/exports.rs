@@ -11,7 +11,6 @@ use nix::mount::MntFlags;
 use quorum_core::nfs::{Export, Settings};
 use quorum_host::mounts::Table;
 use quorum_host::pinned::{Pinned, unmount_at};
-use scsi::host::files::write_public;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, Permissions};
@@ -263,9 +262,7 @@ fn table_path() -> PathBuf {
 
 /// Replaces the table. `rpc.mountd` notices the new inode at the kernel's next question.
 fn publish(exports: &[Export]) -> io::Result<()> {
-    let new = table_path().with_extension("new");
-    write_public(&new, table(exports))?;
-    fs::rename(&new, table_path())?;
+    quorum_host::files::publish(&table_path(), table(exports))?;
     nfsd::flush_caches()
 }
 

@@ -6,7 +6,8 @@ use crate::kinds::Place;
 use crate::kinds::faults::Fault;
 use quorum_arbiter::host::confined_runtime_dir;
 use quorum_core::conditions::Kind;
-use scsi::host::files::{create_dirs, write_public};
+use quorum_host::files;
+use scsi::host::files::create_dirs;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -71,10 +72,9 @@ pub(super) fn publish(place: &Place, symptoms: &[NfsSymptom]) -> io::Result<()> 
         resource: place.resource.clone(),
         symptom: symptom.clone(),
     }));
-    let (text, new) = (serde_json::to_vec(&faults)?, path.with_extension("new"));
+    let text = serde_json::to_vec(&faults)?;
     create_dirs(&directory)
-        .and_then(|()| write_public(&new, text))
-        .and_then(|()| fs::rename(&new, &path))
+        .and_then(|()| files::publish(&path, text))
         .map_err(about(path.display()))
 }
 

@@ -8,7 +8,8 @@ use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 use quorum_arbiter::host::confined_runtime_dir;
 use quorum_arbiter::process::threads;
 use quorum_core::nfs::{Export, Settings};
-use scsi::host::files::{create_dirs, write_public};
+use quorum_host::files;
+use scsi::host::files::create_dirs;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
@@ -37,10 +38,8 @@ fn write(place: &Place) -> io::Result<()> {
         parameters: place.parameters.clone(),
     })?;
     let directory = directory(&place.cluster, &place.group);
-    let (path, new) = (directory.join(&place.resource), directory.join(".new"));
-    let written = create_dirs(&directory)
-        .and_then(|()| write_public(&new, update))
-        .and_then(|()| fs::rename(&new, &path));
+    let path = directory.join(&place.resource);
+    let written = create_dirs(&directory).and_then(|()| files::publish(&path, update));
     if written.is_err() {
         // A restarted worker must not return to older exports.
         let _absent = fs::remove_file(&path);

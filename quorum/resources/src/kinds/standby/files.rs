@@ -1,10 +1,11 @@
 //! The small files in which copies keep their state. They are replaced atomically.
 
 use crate::kinds::{Outcome, Trouble};
+use quorum_host::files::{publish_with, sync_parent_dir};
 use quorum_host::pinned::Pinned;
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, fchown};
+use std::os::unix::fs::{PermissionsExt, fchown};
 use std::path::Path;
 
 /// Maximum file size in bytes. The largest file is a copy of `pg_hba.conf`.
@@ -72,26 +73,16 @@ fn write(
     is_durable: bool,
     mode: u32,
 ) -> io::Result<()> {
-    let new = path.with_extension(format!("{}.new", std::process::id()));
-    // The directory may belong to another user, who must not redirect this write with a symlink.
-    let _was_gone = fs::remove_file(&new);
-    let mut options = OpenOptions::new();
-    let mut file = options
-        .write(true)
-        .create_new(true)
-        .mode(OWNER_ONLY_MODE)
-        .open(&new)?;
-    fchown(&file, user, None)?;
-    file.set_permissions(Permissions::from_mode(mode))?;
-    let written = file.write_all(text.as_bytes());
-    written.inspect_err(|_| drop(fs::remove_file(&new)))?;
+    publish_with(path, OWNER_ONLY_MODE, |file| {
+        fchown(&file, user, None)?;
+        file.set_permissions(Permissions::from_mode(mode))?;
+        file.write_all(text.as_bytes())?;
+        if is_durable { file.sync_all() } else { Ok(()) }
+    })?;
     if is_durable {
-        file.sync_all()?;
-    }
-    fs::rename(&new, path)?;
-    match path.parent().filter(|_| is_durable) {
-        Some(directory) => File::open(directory)?.sync_all(),
-        None => Ok(()),
+        sync_parent_dir(path)
+    } else {
+        Ok(())
     }
 }
 

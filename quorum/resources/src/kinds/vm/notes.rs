@@ -8,13 +8,14 @@ use quorum_arbiter::host::confined_runtime_dir;
 use quorum_core::guest::digest;
 use quorum_core::ids::Position;
 use quorum_core::migration::Verdict;
-use scsi::host::files::{create_dirs, write_public};
+use quorum_host::files::publish;
+use scsi::host::files::create_dirs;
 use scsi::host::lock_file;
 use scsi::host::lock_file::Sharing;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fs::{File, metadata, read, remove_file, rename};
+use std::fs::{File, metadata, read, remove_file};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
@@ -105,11 +106,7 @@ impl Notes {
     }
 
     fn put(&self, what: &str, value: &impl Serialize) -> Outcome {
-        let new = self.path(&format!("{what}-new"));
-        self.with(what, |path| {
-            write_public(&new, serde_json::to_vec(value)?)?;
-            rename(&new, path)
-        })
+        self.with(what, |path| publish(path, serde_json::to_vec(value)?))
     }
 
     pub(super) fn holder(&self) -> Option<Holder> {
