@@ -16,6 +16,7 @@
 //! | [`pacemaker`] | imports a Pacemaker configuration |
 //! | [`command_line`], [`schema`] | adds these commands and their schemas to the toolkit's |
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "for drivers"))]
 #![cfg(feature = "cluster")]
 
 mod access;

@@ -1,5 +1,6 @@
 //! A single test binary for all commands that need no cluster.
 
+#![allow(clippy::disallowed_methods, reason = "the bans are for drivers")]
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod arbitrate;

@@ -11,6 +11,7 @@
 //! code from this project.
 
 #![expect(clippy::print_stdout, reason = "standard output is its way to talk")]
+#![expect(clippy::disallowed_methods, reason = "the cluster limits its time")]
 
 use serde_json::{Value, json};
 use std::error::Error;

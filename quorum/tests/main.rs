@@ -1,5 +1,7 @@
 //! The integration tests of the code that performs I/O for the state machines, built as one binary.
 
+#![allow(clippy::disallowed_methods, reason = "the bans are for drivers")]
+
 mod arbiter;
 mod election;
 mod file_modes;

@@ -5,6 +5,7 @@
 //!
 //! This target has the first tests of each feature, and `scenarios` has the others.
 
+#![allow(clippy::disallowed_methods, reason = "the bans are for drivers")]
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod access;

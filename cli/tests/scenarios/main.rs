@@ -2,6 +2,7 @@
 //!
 //! They take minutes, so they run only with `cargo test --workspace --test scenarios`.
 
+#![allow(clippy::disallowed_methods, reason = "the bans are for drivers")]
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod access;

@@ -23,6 +23,7 @@
 //! | [`standalone`] | the program without those additions |
 //! | [`common`] | what all commands use: arguments, output and exit codes |
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "for drivers"))]
 #![expect(
     missing_docs,
     reason = "on many items, a doc comment becomes help text or part of a schema"

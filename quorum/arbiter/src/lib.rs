@@ -4,6 +4,8 @@
 //!
 //! Programs use this crate through the facade `quorum`, whose paths are stable.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "for drivers"))]
+
 pub mod arbiter;
 pub mod block;
 pub mod disk;

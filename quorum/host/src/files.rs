@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 pub const DEFAULT_MODE: u32 = 0o644;
 
 /// Replaces a file atomically. After a power loss, either the old or the new file exists.
+#[expect(clippy::disallowed_methods, reason = "this is the one place")]
 pub fn replace(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<()> {
     let new = with_suffix(path, "new");
     write_new(&new, mode, bytes)?;

@@ -25,6 +25,7 @@ pub(crate) fn create(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<bool> {
 
 /// Renames a file to `NAME.WHY` (or `NAME.WHY-2` and so on), so that it is preserved but no longer
 /// read.
+#[expect(clippy::disallowed_methods, reason = "replaces nothing")]
 pub fn set_aside(path: &Path, why: &str) -> io::Result<PathBuf> {
     for number in 1..=u32::MAX {
         let name = match number {

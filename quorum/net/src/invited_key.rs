@@ -10,6 +10,8 @@
 //! key. The reply to an earlier invitation may have been lost, so a joiner also names all its other
 //! keys, and installs the one that the cluster then lists.
 
+#![expect(clippy::disallowed_methods, reason = "moves complete keys")]
+
 use crate::files;
 use crate::identity::{Fingerprint, Identity, IdentityError, KEY_FILE_NAME};
 use crate::invite::Token;

@@ -3,6 +3,8 @@
 //!
 //! Programs use this crate through the facade `quorum`, whose paths are stable.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "for drivers"))]
+
 pub mod comms;
 pub mod files;
 pub mod hosted;

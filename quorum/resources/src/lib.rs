@@ -2,6 +2,8 @@
 //!
 //! Programs use this crate through the facade `quorum`, whose paths are stable.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "for drivers"))]
+
 pub mod check_program;
 pub mod fence_agent;
 pub mod kinds;

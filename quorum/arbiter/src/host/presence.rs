@@ -5,7 +5,6 @@
 
 use crate::hand_over::{Successor, take_request};
 use crate::rehearsal::Takeover;
-use quorum_host::files::DEFAULT_MODE;
 use quorum_host::pinned::split;
 use scsi::host::files::{Readers, create_for};
 use scsi::host::lock_file::has_writers;
@@ -168,12 +167,13 @@ impl Drop for PresenceFile {
 }
 
 /// Creates a file that everyone may read, and locks it before anyone else can open it.
+#[expect(clippy::disallowed_methods, reason = "the new file stays locked")]
 fn create_locked(path: &Path) -> io::Result<File> {
     let draft = path.with_file_name(format!(".{}", split(path)?.1.display()));
     let _left_by_a_crash = std::fs::remove_file(&draft);
     let file = create_for(Readers::Owner, &draft)?;
     file.try_lock()?;
-    file.set_permissions(PermissionsExt::from_mode(DEFAULT_MODE))?;
+    file.set_permissions(PermissionsExt::from_mode(quorum_host::files::DEFAULT_MODE))?;
     // A process in another container can have the same ID.
     if File::open(path).is_ok_and(|other| is_kept(&other)) {
         std::fs::remove_file(&draft)?;

@@ -144,6 +144,7 @@ impl DiskFile {
     }
 
     /// Creates a fully allocated disk with an empty log at `path`, replacing any existing file.
+    #[expect(clippy::disallowed_methods, reason = "the new file stays open")]
     pub(super) fn create(
         path: &Path,
         wwid: &str,

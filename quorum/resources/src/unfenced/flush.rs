@@ -79,6 +79,7 @@ fn flush_volume(volume: &Volume) -> io::Result<()> {
     Ok(())
 }
 
+#[expect(clippy::disallowed_methods, reason = "a flush cannot be killed")]
 fn sync(arguments: &[&OsStr]) -> io::Result<()> {
     let mut command = Command::new("sync");
     command.args(arguments).stdin(Stdio::null());

@@ -20,6 +20,7 @@ const FSCONFIG_SET_STRING: c_uint = 1;
 const FSCONFIG_CMD_RECONFIGURE: c_uint = 7;
 
 /// Flushes the NFS mount at `mount_point` in a child process. Fails before Linux 5.9.
+#[expect(clippy::disallowed_methods, reason = "a flush cannot be killed")]
 pub(super) fn flush_nfs(mount_point: &Path) -> io::Result<()> {
     let path = CString::new(mount_point.as_os_str().as_bytes())?;
     let hook = move || {

@@ -313,6 +313,7 @@ impl Shared {
 }
 
 /// Appends a line for each event.
+#[expect(clippy::disallowed_methods, reason = "rotates the journal")]
 fn append(dir: &Path, open: &mut Option<File>, events: &[Arc<Event>]) -> io::Result<()> {
     let path = dir.join(FILE);
     let file = match open {

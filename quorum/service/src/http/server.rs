@@ -132,6 +132,7 @@ impl Drop for AdminServer {
 }
 
 /// Binds under a temporary name, so that no client connects before the mode is set.
+#[expect(clippy::disallowed_methods, reason = "replaces a socket")]
 fn bind(path: &Path, mode: u32) -> io::Result<std::os::unix::net::UnixListener> {
     if let Some(directory) = path.parent() {
         create_dirs(directory)?;

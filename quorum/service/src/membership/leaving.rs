@@ -64,6 +64,7 @@ impl SetAside {
     ///
     /// # Errors
     /// When the files cannot be read or renamed.
+    #[expect(clippy::disallowed_methods, reason = "undoes `set_aside`")]
     pub fn take_back(self) -> io::Result<bool> {
         let state = &self.places.state;
         if Seat::read(state)?.is_some() {

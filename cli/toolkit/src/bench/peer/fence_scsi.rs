@@ -79,6 +79,7 @@ pub(super) fn measure_fencing(site: &TestDisk, no_abort: bool) -> Result<f64, St
 }
 
 /// Runs the fence_scsi agent, which applies its own 20 s timeout to each command.
+#[expect(clippy::disallowed_methods, reason = "polling would bias its time")]
 fn run_agent(action: &str, disk: &str, key: &str) -> Result<(), String> {
     let mut command = Command::new(PROGRAM);
     command

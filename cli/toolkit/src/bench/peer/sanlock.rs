@@ -223,6 +223,7 @@ impl Host {
         command
     }
 
+    #[expect(clippy::disallowed_methods, reason = "polling would bias its time")]
     fn run_client(&self, args: &[&str]) -> Result<(), String> {
         match self.client_command(args).status() {
             Ok(status) if status.success() => Ok(()),

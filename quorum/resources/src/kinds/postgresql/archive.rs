@@ -5,6 +5,8 @@
 //! new primary queues each listed file for archiving if it still has a copy. Until then, the old
 //! node keeps the files in a directory next to the data directory.
 
+#![expect(clippy::disallowed_methods, reason = "moves PostgreSQL's files")]
+
 use super::copy::DatabaseCopy;
 use super::history::ControlData;
 use crate::kinds::Outcome;

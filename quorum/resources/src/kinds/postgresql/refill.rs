@@ -172,6 +172,7 @@ impl DataDirRebuilder<'_> {
         files::put_durably(self.partial, COPY_COMPLETE_MARKER)
     }
 
+    #[expect(clippy::disallowed_methods, reason = "moves PostgreSQL's files")]
     fn replace(&self, make: impl FnOnce(&Path) -> Outcome) -> Outcome {
         let (data, staging) = (self.data(), self.data().join(STAGING_DIR_NAME));
         if let Some(why) = layout::refill_obstacle(self.server) {

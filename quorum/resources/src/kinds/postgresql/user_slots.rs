@@ -118,6 +118,7 @@ impl UserSlot {
     }
 
     /// Adds the slot to the data directory of a server that is not running.
+    #[expect(clippy::disallowed_methods, reason = "moves a directory")]
     pub(super) fn install(&self, server: &Server) -> Outcome {
         let all = server.file("pg_replslot");
         // PostgreSQL removes a directory with this extension when it starts.

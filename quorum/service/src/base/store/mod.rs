@@ -157,6 +157,7 @@ impl Store {
     ///
     /// # Errors
     /// When the write fails. Previously stored data is intact, and the next call retries.
+    #[expect(clippy::disallowed_methods, reason = "keeps the previous file")]
     pub fn replace(&mut self, database: &Database) -> io::Result<()> {
         self.open = None;
         let bytes = file::encode_snapshot(database);

@@ -21,6 +21,7 @@ use std::path::{Component, Path};
 /// which would look like a local change and spread to all nodes.
 ///
 /// Attributes and labels that cannot be set only add a warning to `report`.
+#[expect(clippy::disallowed_methods, reason = "moves a whole tree")]
 pub(super) fn build_tree(
     pair: &Pair,
     entries: &[&Entry],

@@ -1,5 +1,7 @@
 //! Puts prepared files and directories into place.
 
+#![expect(clippy::disallowed_methods, reason = "exchanges whole trees")]
+
 use quorum_host::mounts::Table;
 use quorum_host::pinned::Pinned;
 use quorum_net::files::{sync_parent_dir, with_suffix};

@@ -69,6 +69,7 @@ fn describe_start_failure(job: &Job, why: &io::Error) -> String {
     format!("cannot run {program:?}: {why}")
 }
 
+#[expect(clippy::disallowed_methods, reason = "a roll never kills its command")]
 fn run_command(host: &Host, job: &Job, notes: &Notes) -> io::Result<ExitStatus> {
     let (program, arguments) = job.split_command()?;
     let mut command = Command::new(program);
