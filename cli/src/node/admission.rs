@@ -157,10 +157,11 @@ pub(crate) fn founding_failure(why: &FoundingError) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::{JoinError, admission_failure};
+    use quorum_core::database::{Refusal, RefusalKind};
 
     #[test]
     fn a_join_during_a_change_of_the_profile_is_advised_to_wait() {
-        let refusal = quorum_core::database::Refusal::of_kind(RefusalKind::ProfileChanging, "");
+        let refusal = Refusal::of_kind(RefusalKind::ProfileChanging, "");
         let next = admission_failure(&JoinError::Refused(refusal)).next;
         assert!(next.starts_with("wait for the end of the change"), "{next}");
     }
