@@ -49,8 +49,7 @@ impl CommandCgroup {
 
 /// Returns this process's cgroup. Below it, the command stays within its unit's limits.
 fn own_cgroup(root: &Cgroup) -> Option<Cgroup> {
-    let listed = read_to_string("/proc/self/cgroup").ok()?;
-    let path = listed.lines().find_map(|line| line.strip_prefix("0::/"))?;
+    let path = quorum_host::proc::cgroup("self")?;
     let own = Cgroup::at(root.directory().join(path));
     // In a container, the mount may show another part of the hierarchy.
     own.own_processes().contains(&Pid::this()).then_some(own)
