@@ -15,6 +15,7 @@ fn help_lists_commands_and_examples() {
     Commands:
       list       List this host's disks, and what this process may do with them
       show       Show a disk's identity, registrations and reservation
+      status     Show whether a disk's owner is alive, and which hosts wait for the disk
       check      Check whether a disk is suitable as a quorum disk (read-only by default)
       watch      Print changes to a disk's reservations as they happen
       held       List the disks that this machine holds, and the nodes that wait for them
