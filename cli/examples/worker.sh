@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs a worker on whichever host leads.
+# Runs a worker on whichever host leads. It exits when it loses the lead, so let systemd restart it.
 #
 #   qctl elect --create-log DISK -- sh worker.sh
 
@@ -28,11 +28,9 @@ while read -r line <&"$QCTL_ELECT_FD"; do
       send '{"op":"pong"}'
       ;;
     *'"event":"lost"'*)
-      # Stop the leader's work first, and only then resign.
-      kill -s KILL "$worker"
-      wait "$worker" 2>/dev/null
-      send '{"op":"resign","term":'"$term"'}'
-      send '{"op":"campaign"}'
+      # A shell cannot find all that its worker has started, so it must not resign. When it exits,
+      # qctl kills every descendant before another node leads.
+      exit 1
       ;;
     *'"event":"error"'*)
       printf '%s\n' "$line" >&2

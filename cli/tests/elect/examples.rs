@@ -1,6 +1,6 @@
 //! Runs the programs in `cli/examples` in one election.
 
-use super::world::World;
+use super::world::{World, is_alive};
 use crate::running::{RunningProcess, WAIT_TIMEOUT};
 use nix::sys::signal::Signal;
 use std::process::Command;
@@ -61,14 +61,23 @@ fn counters_in_python_and_c_survive_a_loss_and_continue_each_other() {
 }
 
 #[test]
-fn worker_in_shell_survives_a_loss() {
+fn worker_in_shell_leaves_no_work_to_the_next_term() {
     let world = World::new();
-    let script = example("worker.sh");
-    let program = RunningProcess::spawn(world.elect(1, &["--create-log"], &["sh", &script]));
-    let term = numbers_after("working", &program)[0];
-    let later = depose("working", &program, term);
-    // The worker of the first term would have printed in between.
-    for _ in 0..2 {
-        assert_eq!(numbers_after("working", &program), later);
-    }
+    // Real work starts processes of its own.
+    let text = std::fs::read_to_string(example("worker.sh")).unwrap();
+    let text = text.replace(
+        "    sleep 1\n",
+        "    sh -c 'echo child $$; exec sleep 1000'\n",
+    );
+    let script = world.0.file("worker.sh").display().to_string();
+    std::fs::write(&script, text).unwrap();
+    let start =
+        |node| RunningProcess::spawn(world.elect(node, &["--create-log"], &["sh", &script]));
+    let first = start(1);
+    let term = numbers_after("working", &first)[0];
+    let child = numbers_after("child", &first)[0].try_into().unwrap();
+    let second = start(2);
+    first.signal(Signal::SIGUSR2);
+    assert!(numbers_after("working", &second)[0] > term);
+    assert!(!is_alive(child));
 }
