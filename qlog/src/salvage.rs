@@ -141,8 +141,9 @@ impl Source {
             }
         });
         let last = copier.last?;
-        // An error behind the last intact record is the known damage, or does not matter.
-        if copier.copied != self.prefix.records {
+        // Damage behind the last intact record is known from the first pass.
+        let has_failed_read = read.as_ref().is_err_and(OpenError::is_inconclusive);
+        if has_failed_read || copier.copied != self.prefix.records {
             return Err(SalvageError::Reread(read.err()));
         }
         let committed = last.map_or(Ok(()), |last| log.commit(last));

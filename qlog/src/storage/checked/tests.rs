@@ -4,8 +4,8 @@
 use crate::inspect::inspect;
 use crate::storage::MemoryStorage;
 use crate::{
-    Claim, Cluster, Entry, Fencing, Format, Lsn, OpenError, Owner, Recovered, Replay, SalvageError,
-    Storage, create, open, peek, salvage,
+    ActivateError, Claim, Cluster, Entry, Fencing, Format, Lsn, OpenError, Owner, Recovered,
+    Replay, SalvageError, Storage, activate, create, open, peek, salvage,
 };
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -122,12 +122,17 @@ fn an_inspection_with_a_failed_read_has_no_verdict() {
 }
 
 #[test]
-fn a_salvage_with_a_failed_read_writes_nothing() {
+fn a_salvage_with_a_failed_read_leaves_no_usable_copy() {
     fail_each_read(|storage| {
         let new = Arc::new(MemoryStorage::new(REGION_BYTES, 4096));
         let salvaged = salvage(&storage, Arc::clone(&new), format(), &mut |_| {});
         if let Err(SalvageError::Source(error)) = salvaged {
             assert!(new.image() == vec![0; REGION_BYTES]);
+            return Err(error);
+        }
+        // The second pass writes while it reads.
+        if let Err(SalvageError::Reread(Some(error))) = salvaged {
+            assert!(matches!(activate(&new), Err(ActivateError::Incomplete)));
             return Err(error);
         }
         let salvaged = salvaged.unwrap();
