@@ -27,6 +27,8 @@ pub(super) struct TransferSizer {
     /// The timeout of an arbitration command.
     timeout: Duration,
     fastest: Duration,
+    /// The size of the shortest transfer so far.
+    shortest_bytes: usize,
     /// The most recent size to time out, and how many more commands must avoid that size.
     avoided: (usize, u32),
 }
@@ -39,6 +41,7 @@ impl TransferSizer {
             bytes_max,
             timeout,
             fastest: Duration::MAX,
+            shortest_bytes: usize::MAX,
             avoided: (0, 0),
         }
     }
@@ -61,7 +64,10 @@ impl TransferSizer {
         self.fastest = self.fastest.min(time);
         let excess = time - self.fastest;
         self.avoided.1 = self.avoided.1.saturating_sub(1);
-        let may_grow = self.avoided.1 == 0 || self.bytes * 2 < self.avoided.0;
+        self.shortest_bytes = self.shortest_bytes.min(moved);
+        // Only a shorter transfer tells latency from a lack of bandwidth.
+        let is_explained = self.shortest_bytes < moved || time * 2 <= self.timeout;
+        let may_grow = is_explained && (self.avoided.1 == 0 || self.bytes * 2 < self.avoided.0);
         if excess > self.timeout / 2 {
             self.shrink(moved, 2);
         } else if excess < self.timeout / 4 && moved == self.bytes && may_grow {
