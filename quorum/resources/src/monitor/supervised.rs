@@ -357,6 +357,8 @@ impl SupervisedGroup {
             Hook::Restore if self.is_killed && self.status.is_none() => {
                 self.request_silence(at);
             }
+            // The deadline has overtaken this restore, and the time for hiding runs already.
+            Hook::Restore if self.state == State::Freezing => {}
             // If the thaw reaches the keeper process too late, the monitor hides the resource again
             // at the deadline.
             Hook::Restore if succeeded => self.due = Some(self.until),
@@ -514,6 +516,24 @@ mod tests {
         group.hooks.as_mut()?.mark_running();
         group.handle_hook_result(at(now), hook, succeeded);
         Some(hook)
+    }
+
+    #[test]
+    fn a_restore_that_the_deadline_overtakes_is_hidden_again_and_not_killed() {
+        let mut group = running_with(Some(HookSchedule::new()));
+        group.handle_frozen(at(100));
+        assert_eq!(run_hook(&mut group, 100, true), Some(Hook::Silence));
+        group.thaw(at(110), at(200)).unwrap();
+        group.hooks.as_mut().unwrap().mark_running();
+        // The service repeats the thaw, so a second restore follows the first.
+        group.thaw(at(120), at(200)).unwrap();
+        group.handle_hook_result(at(180), Hook::Restore, true);
+        group.hooks.as_mut().unwrap().mark_running();
+        assert_eq!(group.take_due_action(at(200)), None);
+        group.handle_hook_result(at(250), Hook::Restore, true);
+        assert_eq!(group.take_due_action(at(250)), None);
+        assert_eq!(run_hook(&mut group, 250, true), Some(Hook::Silence));
+        assert_eq!(group.state, State::Frozen);
     }
 
     #[test]
