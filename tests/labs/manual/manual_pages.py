@@ -19,6 +19,8 @@ SOURCES = [
 MOUNTING = (
     "qctl arbitrate /dev/mapper/data --cluster alpha --node 1 --mount /dev/mapper/data:/srv/q"
 )
+SERVING = "qctl arbitrate /dev/mapper/data --cluster alpha --node 1 --again"
+ELECTING = "qctl elect --create-log 'emu:/tmp/election?nexus="
 ADDRESS_TESTS = "cli/tests/arbitrate/address.rs"
 LOG_IN_A_FILE = "tests/lab/cases/mounts/a_log_in_a_file_serves_on_ext4_and_ntfs"
 
@@ -29,10 +31,11 @@ ELSEWHERE = [
     ("arbitrate.md", 'systemctl edit "$unit"', "tests/labs/arbitrate-units-lab"),
     ("arbitrate.md", 'systemctl enable --now --no-block "$unit"', "tests/labs/arbitrate-units-lab"),
     ("arbitrate.md", "qctl arbitrate --clean-up DISK", ADDRESS_TESTS),
-    ("arbitrate.md", MOUNTING.replace("--mount", "--again --mount"), ADDRESS_TESTS),
+    ("arbitrate.md", SERVING, ADDRESS_TESTS),
     ("arbitrate.md", f"{MOUNTING} -- qctl log create", LOG_IN_A_FILE),
     ("arbitrate.md", f"{MOUNTING} --log", LOG_IN_A_FILE),
-    ("elect.md", "qctl elect --create-log 'emu:", "cli/tests/elect/examples.rs"),
+    ("elect.md", f"{ELECTING}a", "cli/tests/elect/examples.rs"),
+    ("elect.md", f"{ELECTING}b", "cli/tests/elect/examples.rs"),
     ("elect.md", "qctl disk hand-over", "cli/tests/elect/leading.rs"),
     ("pacemaker.md", "pcs stonith create disks fence_qctl", "tests/labs/pacemaker-lab"),
     ("pacemaker.md", "pcs resource create quorum ocf:qctl:QuorumDisk", "tests/labs/pacemaker-lab"),
@@ -61,6 +64,12 @@ NOT_RUN = [
     (
         "performance.md",
         "cargo run -p benches --profile bench --features peers",
+        "a measurement by hand",
+    ),
+    (
+        "performance.md",
+        "cargo run -p benches --profile bench --bin groups -- --qctl target/release/qctl "
+        "--groups 8000 --bursts",
         "a measurement by hand",
     ),
 ]
