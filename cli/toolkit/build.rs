@@ -30,6 +30,10 @@ fn main() {
 }
 
 fn git(args: &[&str]) -> Option<String> {
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "a build script cannot use the host's crate"
+    )]
     let output = Command::new("git").args(args).output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;
     output.status.success().then(|| text.trim().to_owned())

@@ -15,7 +15,7 @@ fn listed(disk: &Disk) -> Vec<String> {
 #[test]
 fn portal_lists_its_disk() {
     let disk = Disk::new(Kind::Ours);
-    assert_eq!(listed(&disk), [disk.url.clone()]);
+    assert_eq!(listed(&disk), std::slice::from_ref(&disk.url));
     for wrong in ["", "a,b", "host/target", "user:hunter2@127.0.0.1"] {
         let (code, error, printed) = disk.hosts.run(1, &["disk", "list", "--portal", wrong]);
         assert_eq!(code, Some(1), "{wrong}: {error}");

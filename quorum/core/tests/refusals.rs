@@ -21,7 +21,7 @@ fn released(text: &str) -> Released {
 }
 
 fn received(text: &str) -> Refusal {
-    typed_refusal(minicbor::decode(&to_bytes(&released(text))).unwrap())
+    typed_refusal(minicbor::decode(&to_bytes(&released(text))).expect("it decodes"))
 }
 
 #[test]

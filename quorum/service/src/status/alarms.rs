@@ -235,7 +235,7 @@ impl Part for AlarmDriver {
             let summarize = move || {
                 let found = assess(&mut drop);
                 let is_pending = found.conditions.iter().any(|one| one.is_pending());
-                let lines = Some(&found.status.health.summary).filter(|_| !is_pending);
+                let lines = (!is_pending).then_some(&found.status.health.summary);
                 Digest {
                     is_at_risk: found.is_at_risk,
                     summary: lines.map(|lines| lines.join("; ")).unwrap_or_default(),

@@ -175,7 +175,7 @@ impl Args {
         let spare = Output::new(context.global.json, context.global.color);
         let time = self.events.time_column(clock::now().monotonic_ns);
         let mut printer = Printer::start(std::mem::replace(&mut context.output, spare), time);
-        let health_timeout = Some(self.health_timeout).filter(|_| !self.accept_hung_leader);
+        let health_timeout = (!self.accept_hung_leader).then_some(self.health_timeout);
         let session = Session {
             args: &self,
             node,
@@ -253,7 +253,8 @@ impl Args {
             builder = builder.accept_wwid(wwid);
         }
         let consents = &self.consents;
-        let switches: [(bool, fn(Builder) -> Builder); _] = [
+        type Switch = fn(Builder) -> Builder;
+        let switches: [(bool, Switch); _] = [
             (self.create_log, Builder::create_log_if_blank),
             (consents.accept_no_aptpl, Builder::accept_no_aptpl),
             (consents.accept_no_barrier, Builder::accept_no_barrier),

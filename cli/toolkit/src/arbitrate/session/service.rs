@@ -139,7 +139,7 @@ impl Session<'_> {
             };
             let attempt = move |cancelled: &AtomicBool| program.run(limits.timeout, cancelled);
             Watcher::start((limits, readiness), attempt, move |it| {
-                send(Update::Checked(it))
+                send(Update::Checked(it));
             })
         });
         let address = self.service.address.clone().map(|address| {
@@ -166,7 +166,7 @@ impl Session<'_> {
         {
             Ok(watchers) => self.service.watchers = watchers,
             Err(error) => {
-                self.give_up_service(sick_error(&format!("it cannot be checked: {error}")))
+                self.give_up_service(sick_error(&format!("it cannot be checked: {error}")));
             }
         }
     }
