@@ -12,7 +12,11 @@ use crate::host::epoch_file::EpochFile;
 use crate::host::now;
 use crate::host::wall_clock::wall_ms_at;
 use qlog::maintenance::{Claimant, claim_above, last_term, record_term};
-use qlog::{Claim, ClaimError, Fencing, Log, OpenError, Owner, Proof, Recovered, Replay, Storage};
+use qlog::{
+    Claim, ClaimError, Fencing, Format, Log, OpenError, Owner, Proof, Recovered, Replay, Storage,
+};
+pub use quorum_protocol::log_writer::ParkError;
+use quorum_protocol::log_writer::{self, Refusal};
 use quorum_protocol::times::Times;
 use std::io;
 use std::sync::Arc;
@@ -59,6 +63,16 @@ pub enum LogError {
     /// this node.
     #[error("the log has timing parameters that differ from this node's")]
     OtherTimes,
+}
+
+impl From<Refusal> for LogError {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Open(error) => error.into(),
+            Refusal::Storage(error) => error.into(),
+            Refusal::Uncovered(what) => io::Error::other(format!("it is damaged ({what})")).into(),
+        }
+    }
 }
 
 /// The cluster that a log must belong to.
@@ -217,23 +231,6 @@ pub fn repeat_while_transient<T>(
     }
 }
 
-/// Why a log could not be parked.
-#[derive(Debug, thiserror::Error)]
-pub enum ParkError {
-    /// This node holds the disk but is not its owner yet, so the previous owner's work may still be
-    /// running. If the disk were marked as parked, the next node would not wait for that work to
-    /// stop. Nothing was sent; release the disk without parking it.
-    #[error(
-        "not the owner yet: workloads that the disk cannot fence may still be running on \
-         a previous owner"
-    )]
-    NotOwner,
-    /// The write of the hand-over marker was sent, but may not have reached the disk. The caller
-    /// must treat the disk as handed over anyway.
-    #[error(transparent)]
-    Write(#[from] qlog::WriteError),
-}
-
 /// Writes the hand-over marker for a hand-over; call [`crate::arbiter::Arbiter::park`] next. All
 /// writers, and everything that the disk cannot fence, must have stopped first, because the next
 /// owner starts at once. `ownership` fails its checks from before the marker is sent.
@@ -241,11 +238,18 @@ pub enum ParkError {
 /// # Errors
 /// [`ParkError`].
 pub fn park<S: Storage>(log: &Log<S>, ownership: &Ownership) -> Result<(), ParkError> {
-    if ownership.stage() < Stage::Owner {
-        return Err(ParkError::NotOwner);
-    }
-    ownership.relinquish();
-    log.park()?;
+    let is_settled = ownership.stage() >= Stage::Owner;
+    log_writer::park(log, is_settled, || ownership.relinquish())
+}
+
+/// Formats `storage` under an ownership.
+///
+/// # Errors
+/// Fails if the format does not fit, or if a write fails.
+pub fn create(storage: &impl Storage, format: Format, label: qlog::Cluster) -> io::Result<()> {
+    // A single flush could exceed the command timeout. A failed one also fails the next write.
+    let mut flush = |_| drop(storage.flush());
+    qlog::create(storage, format, label, &mut flush).map_err(io::Error::other)?;
     Ok(())
 }
 

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`arbitration`] | challenge and defence, under persistent reservations and SCSI-2 |
 //! | [`tenancy`] | a node's work on the disk, between winning it and giving it up |
+//! | [`log_writer`] | how an owner opens, writes, reads back and parks its log |
 //! | [`health_check`] | when a service is checked, and when it counts as sick |
 //! | [`times`] | why each wait has its length |
 //! | [`ids`] | what identifies a contender |
@@ -19,6 +20,7 @@ mod guards;
 pub mod health_check;
 pub mod ids;
 mod instant;
+pub mod log_writer;
 mod machine;
 pub mod tenancy;
 pub mod times;

@@ -60,8 +60,7 @@ impl OpenSlot {
     /// manager will learn of that shortly.
     pub(super) fn claim(&self, claim: LogClaim, replica: Database) {
         if let (Some(lun), Some(ownership)) = (self.contender.lun(), &self.ownership) {
-            self.writer
-                .claim_with_replica(claim, lun, ownership.clone(), replica);
+            self.writer.claim(claim, lun, ownership.clone(), replica);
         }
     }
 

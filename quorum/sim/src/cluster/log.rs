@@ -8,14 +8,17 @@ use super::log_damage::SectorFault;
 use super::plan::pick;
 use super::write_faults::{Affected, WriteFault};
 use qlog::{Claim, Cluster, Entry, Fencing, Format, Lsn, Owner, Proof, Replay, Storage};
+use quorum_core::Instant;
 use quorum_core::arbitration::ParkedMark;
 use quorum_core::database::{Database, Transaction};
 use quorum_core::disks::encryption::NoKeys;
-use quorum_core::disks::manager::{LogClaim, LogJob, LogState, LogUpdate, Replayed, TermLog};
-use quorum_core::disks::{damage_in, restore};
+use quorum_core::disks::manager::{
+    Guards, LogClaim, LogJob, LogKind, LogOpener, LogState, LogUpdate, Replayed, TermLog,
+};
 use quorum_core::update::Record;
 use quorum_disk_sim::rng::Rng;
 use scsi::reservation::Key;
+use std::cell::Cell;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -48,6 +51,7 @@ fn log_format(large: bool) -> Format {
 /// The medium.
 struct Region {
     image: Vec<u8>,
+    format: Format,
     admits: bool,
     /// The fault of the host that is executing a job.
     fault: Option<WriteFault>,
@@ -226,6 +230,7 @@ impl RegionHandle {
         let len = usize::try_from(format.region_bytes).expect("it is small");
         let port = Self(Arc::new(Mutex::new(Region {
             image: vec![0; len],
+            format,
             admits: true,
             fault: None,
             replaced: Vec::new(),
@@ -234,12 +239,18 @@ impl RegionHandle {
             cuts_next_frame: false,
             decoded: Decoded::default(),
         })));
+        port.format().expect("the region is there");
+        port
+    }
+
+    fn format(&self) -> io::Result<()> {
         let cluster = Cluster {
             name: "simulated".into(),
             times: Vec::new(),
         };
-        qlog::create(&port, format, cluster, &mut |_| {}).expect("the region is there");
-        port
+        let format = self.lock().format;
+        qlog::create(self, format, cluster, &mut |_| {}).map_err(io::Error::other)?;
+        Ok(())
     }
 
     /// Sets whether the disk accepts writes from now on, and clears the fault.
@@ -269,31 +280,54 @@ impl RegionHandle {
         (fault != SectorFault::ShortWrite).then_some(sector)
     }
 
+    /// Damages every copy of every superblock. A second call undoes that.
+    pub(super) fn flip_superblocks(&self) {
+        for sector in self.lock().image_mut().chunks_mut(SECTOR_BYTES) {
+            if sector.starts_with(b"QLOG-SB") {
+                sector[16..].iter_mut().for_each(|byte| *byte = !*byte);
+            }
+        }
+    }
+
     /// Reads the log and starts an epoch for a new owner. Also returns the transactions after the
-    /// checkpoint. `damage` receives the update about any damage that was found.
+    /// checkpoint. `updates` receives what the service's thread would report.
     pub(super) fn claim(
         &self,
         (node, key): (u8, Option<Key>),
-        incarnation: u64,
+        (incarnation, now): (u64, Instant),
         wanted: LogClaim,
-        replica: &Database,
-        damage: &mut Option<LogUpdate>,
-    ) -> Result<(OpenLog, LogUpdate, Vec<Transaction>), String> {
-        let mut read = RecordingReplay::default();
-        let mut opened = qlog::open(self.clone(), &mut read).map(|log| (log, read.0));
-        let (found, mut transactions) = (damage_in(&opened), read.1);
-        if let Some(what) = &found {
-            let Some(restored) = restore(self.clone(), &wanted, replica, &NoKeys).transpose()
-            else {
-                *damage = Some(LogUpdate::Unrecoverable(what.clone()));
-                return Err(format!("the log is damaged ({what})"));
-            };
+        (replica, guards): (&Database, Guards),
+        updates: &mut Vec<LogUpdate>,
+    ) -> Result<(OpenLog, Vec<Transaction>), String> {
+        let is_replaced = Cell::new(false);
+        let opener = LogOpener {
+            claim: &wanted,
+            replica,
+            keys: &NoKeys,
+            is_hosted: false,
+            // The claim takes no time, so no successor can have written during it.
+            confirm_owner: &|| {
+                is_replaced.set(true);
+                Ok(())
+            },
+            reformat: &Self::format,
+            guards,
+        };
+        let mut transactions = Vec::new();
+        let read = |storage| {
+            let mut read = RecordingReplay::default();
+            let log = qlog::open(storage, &mut read)?;
+            transactions = read.1;
+            Ok((log, read.0))
+        };
+        let opened = opener.open(|| self.clone(), read, |update| updates.push(update));
+        let (recovered, replayed) = opened.map_err(|why| why.to_string())?;
+        if is_replaced.get() {
             let mut readable = RecordingReplay::default();
             qlog::maintenance::survey(self.clone(), &mut readable)
                 .map_err(|why| why.to_string())?;
-            (opened, transactions) = (restored, readable.1);
+            transactions = readable.1;
         }
-        let (recovered, replayed) = opened.map_err(|why| why.to_string())?;
         let proof = Arc::new(OwnershipProof(AtomicBool::new(true)));
         let claim = Claim {
             owner: Owner {
@@ -305,8 +339,9 @@ impl RegionHandle {
         };
         let log = recovered.claim(claim).map_err(|why| why.to_string())?;
         let is_of_a_set = wanted.is_of_a_set;
-        let (log, opened) = TermLog::begin(log, replayed, wanted, Arc::new(NoKeys))?;
-        *damage = found.map(LogUpdate::Repaired);
+        let (log, opened) =
+            TermLog::begin(log, replayed, wanted, Arc::new(NoKeys), LogKind::Plain, now)?;
+        updates.extend(opened);
         self.lock().make_writes_durable();
         let open = OpenLog {
             log,
@@ -314,7 +349,7 @@ impl RegionHandle {
             proof,
             is_of_a_set,
         };
-        Ok((open, opened, transactions))
+        Ok((open, transactions))
     }
 
     /// Returns an image of the medium.
@@ -400,6 +435,7 @@ impl OpenLog {
         job: LogJob,
         is_proved: bool,
         is_settled: bool,
+        now: Instant,
     ) -> Vec<LogUpdate> {
         self.proof.0.store(is_proved, Ordering::Relaxed);
         match job {
@@ -407,6 +443,6 @@ impl OpenLog {
             LogJob::Park | LogJob::Close | LogJob::TestWrite => {}
             _ => self.port.lock().make_writes_durable(),
         }
-        self.log.perform(job, is_settled)
+        self.log.perform(job, is_settled, || now)
     }
 }

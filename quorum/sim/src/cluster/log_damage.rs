@@ -127,6 +127,31 @@ pub fn run_with_a_damaged_sector(seed: u64) -> Report {
     })
 }
 
+/// Simulates a set of disks, one of which loses every superblock. Either the owner or its successor
+/// must refill that disk.
+#[must_use]
+pub fn run_with_lost_superblocks(seed: u64) -> Report {
+    let log = |nodes| database(nodes, &GROUPS, Level::NEWEST);
+    play(Rng(seed), log, |world, rng| {
+        let lease = world.times.lease;
+        world.run(lease * 4);
+        let request = world.disk_set_request(&["x", "y", "z"], &[]);
+        world.request_change(1, request);
+        world.run(lease * 4);
+        world.write_some(rng.below(40));
+        let voters = world.voters();
+        if voters.len() == 3 && world.run_verifying(lease * 4, World::has_sound_logs) {
+            world.disks[pick(rng, &voters)].log.flip_superblocks();
+            if rng.chance(500) {
+                world.write_some(rng.below(4));
+                world.expect_repair();
+            }
+            world.expect_failover();
+        }
+        heal_and_check(world);
+    })
+}
+
 /// Simulates an owner that dies with a damaged log and changes that no other node has, and returns
 /// later. No successor may continue without those changes.
 #[must_use]

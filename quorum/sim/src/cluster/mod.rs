@@ -166,7 +166,9 @@ pub use guests::{guest_scenario_count, run_with_guests};
 pub use healthy::{HealthyCluster, IdlePackets, MeasureError};
 pub use instance_runs::run_with_instances;
 pub use large::large_cluster_size;
-pub use log_damage::{run_with_a_damaged_sector, run_with_damage_and_lagging_replicas};
+pub use log_damage::{
+    run_with_a_damaged_sector, run_with_damage_and_lagging_replicas, run_with_lost_superblocks,
+};
 pub use migration_runs::run_with_migration;
 pub use mixed_runs::run_mixed;
 pub use no_aptpl_runs::run_without_aptpl;

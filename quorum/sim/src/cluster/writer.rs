@@ -28,7 +28,6 @@ pub(super) struct Writer {
     open: Option<OpenLog>,
     /// The ticket of the most recently started attempt to claim the log.
     ticket: u64,
-    claimed_at: Instant,
     queue: VecDeque<Job>,
     /// Whether the first job is in progress.
     is_busy: bool,
@@ -132,7 +131,7 @@ impl World {
         }
         let admits = self.write_block(disk, nexus(number, link));
         let log = self.region_for(disk, number, admits);
-        let update = open.execute_job(job.clone(), true, false);
+        let update = open.execute_job(job.clone(), true, false, self.now);
         log.set_admits_writes(false);
         self.note_stored(&job, &update);
         if matches!(update.first(), Some(LogUpdate::Durable(_))) && !self.disks[disk].is_former {
@@ -252,11 +251,10 @@ impl World {
             return; // the log was closed meanwhile
         };
         let writer = &mut one.writer;
-        if let Job::Log(LogJob::Append(records)) = &mut job {
-            while let Some(Job::Log(LogJob::Append(more))) = writer.queue.front_mut() {
-                records.append(more);
-                writer.queue.pop_front();
-            }
+        while let (Job::Log(job), Some(Job::Log(next))) = (&mut job, writer.queue.front_mut())
+            && job.absorb(next)
+        {
+            writer.queue.pop_front();
         }
         self.execute_job(number, slot, job, link);
         self.start_next_job(number, slot);
@@ -268,7 +266,7 @@ impl World {
         }
         let log = self.log_for_writer(number, slot, link);
         let update = match job {
-            Job::Claim(claim) => vec![self.execute_claim(number, slot, claim)],
+            Job::Claim(claim) => self.execute_claim(number, slot, claim),
             Job::Log(job) => self.execute_log_job(number, slot, job),
         };
         log.set_admits_writes(false);
@@ -293,13 +291,9 @@ impl World {
         let one = self
             .slot(number, slot)
             .filter(|one| access == WriteAccess::Granted && !one.writer.is_busy)?;
-        let age = now.saturating_since(one.writer.claimed_at);
-        let is_due =
-            |open: &mut OpenLog| open.log.wants_seal() || open.log.maintenance_due() <= age;
-        let mut open = one.writer.open.take_if(is_due)?;
+        let mut open = one.writer.open.take_if(|open| open.log.due() <= now)?;
         let region = self.log_for_writer(number, slot, link);
-        let mut update = Vec::from_iter(open.log.seal());
-        update.extend(open.log.verify(false, || age));
+        let update = open.log.tend(|| now);
         region.set_admits_writes(false);
         self.slot(number, slot)?.writer.open = Some(open).filter(|open| !open.log.has_ended());
         Some(update)
@@ -326,36 +320,43 @@ impl World {
         log
     }
 
-    fn execute_claim(&mut self, number: u8, slot: Slot, claim: LogClaim) -> LogUpdate {
+    fn execute_claim(&mut self, number: u8, slot: Slot, claim: LogClaim) -> Vec<LogUpdate> {
         let (incarnation, now, local) = (self.rng.draw(), self.now, self.local_time(number));
         let one = self.slot(number, slot).expect("it has just worked");
         (one.writer.open, one.writer.ticket) = (None, claim.ticket);
         if one.write_access(local) != WriteAccess::Granted {
-            return LogUpdate::Ended("the disk is not held".into());
+            return vec![LogUpdate::Ended("the disk is not held".into())];
         }
         let (disk, key) = (one.disk, one.term().and_then(|term| term.key));
-        one.writer.claimed_at = now;
         let (node, blank) = (self.hosts[&number].node.as_ref(), Database::new());
         let replica = node.map_or(&blank, |node| node.replica().database());
-        let (log, mut damage) = (&self.disks[disk].log, None);
-        let claimed = log.claim((number, key), incarnation, claim, replica, &mut damage);
-        if let Some(damage) = damage {
-            if claimed.is_ok() {
-                self.count("damaged log replaced");
-            }
-            self.report_log(number, slot, damage);
-        }
-        let (mut open, mut opened, transactions) = match claimed {
+        let (log, mut updates) = (&self.disks[disk].log, Vec::new());
+        let spare = (replica, self.guards.disks);
+        let claimed = log.claim(
+            (number, key),
+            (incarnation, now),
+            claim,
+            spare,
+            &mut updates,
+        );
+        let (open, transactions) = match claimed {
             Ok(claimed) => claimed,
             Err(why) => {
                 if !self.is_unresponsive(disk, number) {
                     let (why, read) = (why.clone(), self.disks[disk].log.read().map(Box::new));
-                    self.report_log(number, slot, LogUpdate::ClaimFailed { why, read });
+                    updates.push(LogUpdate::ClaimFailed { why, read });
                 }
-                return LogUpdate::Ended(why);
+                updates.push(LogUpdate::Ended(why));
+                return updates;
             }
         };
-        if let LogUpdate::Opened { state, claims, .. } = &mut opened {
+        if updates
+            .iter()
+            .any(|it| matches!(it, LogUpdate::Repaired(_)))
+        {
+            self.count("damaged log replaced");
+        }
+        if let Some(LogUpdate::Opened { state, claims, .. }) = updates.last_mut() {
             // The simulator has claimed the log once, to write the initial database.
             *claims -= u64::from(self.is_new);
             self.checkers.history.note_read(number, &state.database);
@@ -366,16 +367,13 @@ impl World {
                 self.disks[disk].had_unclaimed = last;
             }
         }
-        if let Some(recent) = open.log.take_recent() {
-            self.report_log(number, slot, recent);
-        }
         if let Some(one) = self.slot(number, slot) {
             one.writer.open = Some(open);
         }
         if let Some(arbiter) = self.arbiter(number, slot) {
             arbiter.claimed = Some(incarnation);
         }
-        opened
+        updates
     }
 
     /// Updates the ground truth from the log that a new owner read on a single disk.
@@ -392,16 +390,16 @@ impl World {
     }
 
     fn execute_log_job(&mut self, number: u8, slot: Slot, job: LogJob) -> Vec<LogUpdate> {
-        let now = self.local_time(number);
+        let (now, local) = (self.now, self.local_time(number));
         let one = self.slot(number, slot).expect("it has just worked");
-        let (disk, is_proved) = (one.disk, one.write_access(now) == WriteAccess::Granted);
+        let (disk, is_proved) = (one.disk, one.write_access(local) == WriteAccess::Granted);
         let is_settled = one.term().is_some_and(|term| term.is_owner);
         let Some(open) = &mut one.writer.open else {
             return TermLog::<RegionHandle>::without_log(&job)
                 .into_iter()
                 .collect();
         };
-        let update = open.execute_job(job.clone(), is_proved, is_settled);
+        let update = open.execute_job(job.clone(), is_proved, is_settled, now);
         let is_of_a_set = open.is_of_a_set;
         one.writer.open.take_if(|open| open.log.has_ended());
         self.note_stored(&job, &update);

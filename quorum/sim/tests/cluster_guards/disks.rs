@@ -87,6 +87,10 @@ pub(super) const fn damage_without(guard: Guard) -> Entry {
             Script("nodes_that_reach_different_pairs_of_disks_have_one_owner"),
             "a: seeks\nb: seeks",
         ),
+        Guard::LostLogIsReformatted => availability(
+            Script("a_disk_without_superblocks_is_reformatted_beside_an_intact_majority"),
+            "a: seeks",
+        ),
         Guard::DecisionMovesFirst => availability(
             Script("a_paused_node_passes_on_the_deciding_disk"),
             "b: seeks",

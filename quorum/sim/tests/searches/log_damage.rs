@@ -1,7 +1,9 @@
 //! One random damaged sector in a log.
 
 use crate::seeds;
-use quorum_sim::cluster::{run_with_a_damaged_sector, run_with_damage_and_lagging_replicas};
+use quorum_sim::cluster::{
+    run_with_a_damaged_sector, run_with_damage_and_lagging_replicas, run_with_lost_superblocks,
+};
 
 /// `DAMAGE_SEEDS=FROM..END` selects other seeds.
 #[test]
@@ -11,6 +13,12 @@ fn one_damaged_sector_loses_nothing_and_is_repaired() {
     for event in ["damage repaired by a living owner", "damaged log replaced"] {
         assert!(reached.contains(event), "{event}");
     }
+}
+
+#[test]
+fn a_disk_of_a_set_without_superblocks_is_refilled() {
+    let seeds = seeds::selected("DAMAGE_SEEDS", 0..24);
+    assert!(seeds::check(seeds, run_with_lost_superblocks).contains("damaged log replaced"));
 }
 
 #[test]

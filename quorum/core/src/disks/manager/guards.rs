@@ -33,6 +33,9 @@ quorum_protocol::guards! {
     BothSetsCount,
     /// A disk with an empty log has no vote.
     EmptyLogsHaveNoVote,
+    /// The owner of an intact majority reformats a disk that has lost every superblock, or the key
+    /// of its log.
+    LostLogIsReformatted,
     /// A node that only reads the logs trusts a majority of the disks, never a single disk.
     LooksNeedAMajority,
     /// The disk hosted by a paused or leaving node passes its vote to another disk.

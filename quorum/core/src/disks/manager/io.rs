@@ -115,7 +115,7 @@ impl InitialState {
 /// An operation on a claimed log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LogJob {
-    /// Append these records. A driver may merge consecutive appends.
+    /// Append these records.
     Append(Vec<Record>),
     /// Store the database in place of the records up to this position.
     Checkpoint(Position, Bytes),
@@ -135,6 +135,22 @@ pub enum LogJob {
     /// Repair the reported damage from this replica. The driver first confirms that the disk is
     /// still the one that it opened.
     Repair(Box<Database>),
+}
+
+impl LogJob {
+    /// Moves the records of the `next` job into this one, if they can share one write. Returns
+    /// whether it has.
+    pub fn absorb(&mut self, next: &mut Self) -> bool {
+        /// The number of transactions from which a write takes no more.
+        const BATCH_MAX: usize = 4096;
+        match (self, next) {
+            (Self::Append(records), Self::Append(more)) if records.len() < BATCH_MAX => {
+                records.append(more);
+                true
+            }
+            _ => false,
+        }
+    }
 }
 
 /// The contents of a log.

@@ -24,6 +24,7 @@ mod guards;
 mod io;
 mod last_set;
 mod log_health;
+mod opener;
 mod plain_copies;
 pub(super) mod restoration;
 mod several;
@@ -41,7 +42,9 @@ pub use io::{
     Slot, SlotEvent,
 };
 pub use last_set::LastSet;
+pub use opener::LogOpener;
 pub use plain_copies::SharedKeys;
+pub use quorum_protocol::log_writer::LogKind;
 pub use term_log::{Replayed, TermLog};
 
 use super::LogFault;

@@ -20,12 +20,10 @@ use crate::disks::encryption::{Keys, encrypt};
 use crate::ids::Epoch;
 use qlog::maintenance::{Replacement, SurveyedEnd, is_damage, survey};
 use qlog::{Entry, Lsn, Note, OpenError, Recovered, Replay, Storage};
-
-/// The result of reading a log.
-type Opened<S> = Result<(Recovered<S>, Replayed), OpenError>;
+use quorum_protocol::log_writer::Reading;
 
 /// Describes the damage that keeps this log from being claimed, if there is any.
-pub fn damage_in<S: Storage>(opened: &Opened<S>) -> Option<String> {
+pub fn damage_in<S: Storage>(opened: &Reading<S, Replayed>) -> Option<String> {
     match opened {
         Err(error) => describe_damage(error),
         // The records cannot follow an older checkpoint if the newest had replaced the state.

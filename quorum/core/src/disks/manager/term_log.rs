@@ -1,5 +1,5 @@
-//! One disk's log during one period of ownership. Turns jobs into `qlog` writes and reports the
-//! results.
+//! One disk's log during one period of ownership. Turns the cluster's jobs into calls of the
+//! [`LogWriter`], and reports the results.
 //!
 //! The driver provides the storage: a disk for the service, memory for the simulator. After an
 //! error the handle accepts no more jobs.
@@ -7,14 +7,15 @@
 use super::io::{LogClaim, LogJob, LogState, LogUpdate};
 use super::plain_copies::{PlainCopies, SharedKeys};
 use super::term_log_index::TermLogIndex;
+use crate::Instant;
 use crate::database::{Database, Transaction};
 use crate::disks::encryption::{self, Keys, MissingKey};
 use crate::ids::{Epoch, Position};
 use crate::update::{Bytes, Record};
-use qlog::maintenance::{Damage, Part, Verdict, Verifier, is_mostly_records, repair};
+use qlog::maintenance::{Damage, Part, Verdict, is_mostly_records};
 use qlog::{Entry, Log, Lsn, OpenError, Recovered, Replay, Storage, WriteError};
+use quorum_protocol::log_writer::{self, LogKind, LogWriter, ParkError};
 use std::collections::VecDeque;
-use std::time::Duration;
 
 /// The name of the log object in which a disk of a set stores its highest claimed epoch, as eight
 /// big-endian bytes.
@@ -33,6 +34,8 @@ pub struct Replayed {
     error: Option<String>,
     recent: VecDeque<Vec<u8>>,
     recent_bytes: usize,
+    /// The damage that the claim of the log replaces.
+    pub(super) replaced: Option<String>,
 }
 
 impl Replayed {
@@ -153,18 +156,14 @@ pub(super) fn parse_claimed_epoch(
 #[derive(Debug)]
 pub struct TermLog<S> {
     log: Log<S>,
+    writer: LogWriter,
     /// Tracks the log's transactions and what may be appended next.
     written: TermLogIndex<Lsn>,
     /// The sequence number of the last record.
     last: Lsn,
-    /// Whether another write follows the last transaction.
-    is_sealed: bool,
     has_ended: bool,
-    /// For a disk in a set, the last records read from its log. Kept until they are reported.
-    recent: Option<VecDeque<Vec<u8>>>,
     /// The highest epoch that was claimed on this disk of a set.
     claimed: Epoch,
-    verifier: Verifier,
     /// The damage that awaits a repair.
     damage: Option<Damage>,
     plain: PlainCopies,
@@ -172,7 +171,8 @@ pub struct TermLog<S> {
 
 impl<S: Storage> TermLog<S> {
     /// Opens a log that was just claimed. If `claim` carries initial state that the log lacks,
-    /// writes that state first. `read` must be [decrypted](Replayed::decrypt).
+    /// writes that state first. `read` comes from a [`LogOpener`](super::LogOpener). The last of
+    /// the updates is [`LogUpdate::Opened`].
     ///
     /// # Errors
     /// Returns the reason why the log cannot be used, for [`LogUpdate::Ended`].
@@ -181,7 +181,9 @@ impl<S: Storage> TermLog<S> {
         read: Replayed,
         claim: LogClaim,
         keys: SharedKeys,
-    ) -> Result<(Self, LogUpdate), String> {
+        kind: LogKind,
+        now: Instant,
+    ) -> Result<(Self, Vec<LogUpdate>), String> {
         if let Some(error) = read.error {
             return Err(format!("the log is intact, but {error}"));
         }
@@ -200,53 +202,37 @@ impl<S: Storage> TermLog<S> {
             Epoch(0)
         };
         let written = TermLogIndex::new((database.position(), read.last), claim.wwid);
-        let opened = LogUpdate::Opened {
+        let mut updates = Vec::new();
+        if claim.is_of_a_set {
+            // A record under a lost key must not leave a gap among them.
+            let newest = read.recent.iter().rev();
+            let newest = newest.map_while(|bytes| encryption::decrypt_record(bytes, &*plain.keys));
+            let mut records = Vec::from_iter(newest);
+            records.reverse();
+            updates.push(LogUpdate::Recent(records));
+        }
+        updates.extend(read.replaced.map(LogUpdate::Repaired));
+        updates.push(LogUpdate::Opened {
             state: LogState { database, claimed },
             claims: log.epoch().0,
             incarnation: log.incarnation(),
-        };
+        });
         let term = Self {
             claimed,
-            verifier: Verifier::new(&log),
+            writer: LogWriter::new(&log, kind, now),
             damage: None,
             plain,
             log,
             written,
             last: read.last,
-            is_sealed: true,
             has_ended: false,
-            recent: claim.is_of_a_set.then_some(read.recent),
         };
-        Ok((term, opened))
-    }
-
-    /// Returns the event that a driver should report just before [`LogUpdate::Opened`].
-    pub fn take_recent(&mut self) -> Option<LogUpdate> {
-        let recent = self.recent.take()?;
-        // A record under a lost key must not leave a gap among them.
-        let newest = recent.iter().rev();
-        let newest = newest.map_while(|bytes| encryption::decrypt_record(bytes, &*self.plain.keys));
-        let mut records = Vec::from_iter(newest);
-        records.reverse();
-        Some(LogUpdate::Recent(records))
+        Ok((term, updates))
     }
 
     /// Returns whether the handle accepts no more jobs, in which case the driver drops it.
     pub const fn has_ended(&self) -> bool {
         self.has_ended
-    }
-
-    /// Returns whether there is a transaction for [`Self::seal`] to seal.
-    pub const fn wants_seal(&self) -> bool {
-        !self.is_sealed
-    }
-
-    /// Seals the last transaction. Corruption of a sealed transaction can be distinguished from a
-    /// torn write, and the next owner does not have to flush it.
-    pub fn seal(&mut self) -> Option<LogUpdate> {
-        self.is_sealed = true;
-        let failed = self.log.seal().err()?;
-        Some(self.end(failed.to_string()))
     }
 
     /// Returns the result of `job` when no log is open.
@@ -256,9 +242,14 @@ impl<S: Storage> TermLog<S> {
 
     /// Carries out a job. `is_settled` means that every earlier holder has stopped the work that
     /// the disk cannot fence.
-    pub fn perform(&mut self, job: LogJob, is_settled: bool) -> Vec<LogUpdate> {
+    pub fn perform(
+        &mut self,
+        job: LogJob,
+        is_settled: bool,
+        clock: impl Fn() -> Instant,
+    ) -> Vec<LogUpdate> {
         let result = match job {
-            LogJob::Append(records) => return self.append(&records),
+            LogJob::Append(records) => return self.append(&records, clock),
             LogJob::Checkpoint(upto, bytes) => {
                 decode(&bytes).and_then(|database| self.checkpoint(upto, &database))
             }
@@ -280,20 +271,14 @@ impl<S: Storage> TermLog<S> {
                 let stored = self.store_claimed_epoch();
                 stored.map(|()| LogUpdate::EpochClaimed(epoch))
             }
-            // Do not hand over before the settle time has passed. A node that reads the hand-over
-            // marker does not wait for previous holders to stop.
-            LogJob::Park if !is_settled => Err(
-                "not the owner yet: workloads that the disk cannot fence may still be running on \
-                 a previous owner"
-                    .into(),
-            ),
-            LogJob::Park => {
-                self.has_ended = true;
-                // The hand-over marker may reach the disk even if the write fails. The disk
-                // therefore counts as handed over either way.
-                let _sent = self.log.park();
-                Ok(LogUpdate::MarkSent)
-            }
+            // A cluster's rights are leases, which the manager has ended by now.
+            LogJob::Park => match log_writer::park(&self.log, is_settled, || ()) {
+                Err(why @ ParkError::NotOwner) => Err(why.to_string()),
+                Ok(()) | Err(ParkError::Write(_)) => {
+                    self.has_ended = true;
+                    Ok(LogUpdate::MarkSent)
+                }
+            },
             LogJob::TestWrite => qlog::maintenance::test_write(&self.log)
                 .map(|()| LogUpdate::TestPassed)
                 .map_err(|why| why.to_string()),
@@ -305,28 +290,18 @@ impl<S: Storage> TermLog<S> {
         vec![result.unwrap_or_else(|why| self.end(why))]
     }
 
-    /// Returns when [`Self::verify`] or [`Self::erase_plain_copies`] is due, counted from the claim.
-    pub fn maintenance_due(&self) -> Duration {
-        let verification = self.verifier.due();
-        (self.plain.due()).map_or(verification, |due| due.min(verification))
+    /// Returns when [`Self::tend`] has work.
+    pub fn due(&self) -> Instant {
+        let erasure = self.plain.due().map(|due| self.writer.claimed_at() + due);
+        erasure.map_or(self.writer.due(), |at| at.min(self.writer.due()))
     }
 
-    /// Takes the next step towards a log without plain passwords and files, if one is due.
-    pub fn erase_plain_copies(&mut self, clock: impl Fn() -> Duration) -> Option<LogUpdate> {
-        match self.plain.step(&self.log, self.last, clock) {
-            Ok(wanted) => wanted,
-            Err(why) => Some(self.end(why.to_string())),
-        }
-    }
-
-    /// Reads back the next piece of the log, if one is due. `clock` returns the time since the
-    /// claim. A hosted log is kept short, because each pass crosses the network.
-    pub fn verify(&mut self, is_hosted: bool, clock: impl Fn() -> Duration) -> Vec<LogUpdate> {
-        if is_hosted {
-            self.verifier.skip_unused_blocks();
-        }
-        match self.verifier.step(&self.log, clock) {
+    /// Seals the log, reads it back and erases its plain copies, as far as those are due.
+    pub fn tend(&mut self, clock: impl Fn() -> Instant) -> Vec<LogUpdate> {
+        let is_hosted = self.writer.kind() == LogKind::Hosted;
+        let mut updates = match self.writer.tend(&self.log, None, &clock) {
             Ok(None) => Vec::new(),
+            // A hosted log is kept short, because each pass crosses the network.
             Ok(Some(Verdict::Intact)) if is_hosted && is_mostly_records(&self.log) => {
                 vec![LogUpdate::Verified, LogUpdate::WantsCheckpoint]
             }
@@ -335,18 +310,21 @@ impl<S: Storage> TermLog<S> {
                 vec![LogUpdate::Damaged(self.damage.insert(damage).to_string())]
             }
             // The driver's next claim refuses a log that another term has claimed.
-            Ok(Some(Verdict::Superseded(rival))) => vec![self.end(rival.to_string())],
-            // The read may have met a unit attention, after which nothing must be written.
-            Err(why) => vec![self.end(why.to_string())],
-        }
+            Ok(Some(Verdict::Superseded(rival))) => return vec![self.end(rival.to_string())],
+            Err(why) => return vec![self.end(why.to_string())],
+        };
+        let age = || clock().saturating_since(self.writer.claimed_at());
+        let wanted = self.plain.step(&self.log, self.last, age);
+        updates.extend(wanted.unwrap_or_else(|why| Some(self.end(why.to_string()))));
+        updates
     }
 
     fn repair(&mut self, damage: &Damage, replica: &Database) -> Result<LogUpdate, String> {
         let lsn = self.lsn_of(replica.position())?;
         let state = self.plain.encode_checkpoint(&self.log, replica, self.last);
         let state = state.map_err(|why| why.to_string())?;
-        repair(&self.log, damage, Some((lsn, &state))).map_err(|why| why.to_string())?;
-        self.verifier.restart();
+        let repaired = self.writer.repair(&self.log, damage, Some((lsn, &state)));
+        repaired.map_err(|why| why.to_string())?;
         match &damage.part {
             Part::Object(name) if name == CLAIMED_EPOCH_OBJECT => self.store_claimed_epoch()?,
             // Another program has stored it, so this node does not know its contents.
@@ -387,7 +365,7 @@ impl<S: Storage> TermLog<S> {
     }
 
     /// Appends all records in one write.
-    fn append(&mut self, records: &[Record]) -> Vec<LogUpdate> {
+    fn append(&mut self, records: &[Record], clock: impl Fn() -> Instant) -> Vec<LogUpdate> {
         let (mut last, mut full) = (None, None);
         for record in records {
             let transaction = record.transaction();
@@ -410,8 +388,7 @@ impl<S: Storage> TermLog<S> {
         }
         let mut events = Vec::new();
         if let Some((position, ticket)) = last {
-            self.is_sealed = false;
-            if let Err(why) = self.log.commit(ticket) {
+            if let Err(why) = self.writer.commit(&self.log, ticket, clock) {
                 return vec![self.end(why.to_string())];
             }
             events.push(LogUpdate::Durable(position));

@@ -27,7 +27,7 @@ pub use quorum_core::disks::manager::{Ended, InitialState};
 use quorum_net::log_keys::LogKeys;
 pub(crate) use rehearsal::measure_disk_times;
 use std::sync::Arc;
-pub use writer::{Claim, Writer};
+pub(crate) use writer::Writer;
 
 use quorum_core::arbitration::{Mode, NodeNumber, log_name_with_id};
 use quorum_core::ids::ClusterId;

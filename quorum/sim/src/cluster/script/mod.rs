@@ -56,6 +56,7 @@
 //! set DISK… [spare=DISK]…   requests these quorum disks
 //! hosted [witness]     the nodes, and perhaps a witness, host the quorum disks from now on
 //! wipe DISK            erases the disk's reservations and log
+//! flip-superblocks DISK   damages every superblock of the disk's log, or undoes that
 //! gathers N            waits until N holds the disks but has not started its epoch
 //! parks N              waits until the owner N has handed the disk over
 //! abstains N [M]       N gives up its disks for a recovery requested by M (default: N)
@@ -384,6 +385,12 @@ impl Script {
             "wipe" => {
                 let disk = world.disk_named(words.at(0)?);
                 world.wipe(disk.ok_or("there is no such disk")?);
+            }
+            "flip-superblocks" => {
+                let disk = world.disk_named(words.at(0)?);
+                world.disks[disk.ok_or("there is no such disk")?]
+                    .log
+                    .flip_superblocks();
             }
             "reset" => world.reset_disk(),
             "power-loss" => world.cut_disk_power(),
