@@ -154,8 +154,12 @@ pub fn claim_on_host<S: Storage, R: Replay>(
 ) -> Result<(Claimed<S, R>, Option<String>), LogError> {
     let (seen, mut warning) = (epochs.highest().unwrap_or_default(), None);
     let open = || {
-        let mut replayed = replay();
-        let mut found = qlog::open(storage()?, &mut replayed)?;
+        let read = |storage| {
+            let mut replayed = replay();
+            Ok((qlog::open(storage, &mut replayed)?, replayed))
+        };
+        let opened = log_writer::open(&mut storage, read, None)?;
+        let mut found = opened.log;
         if claim_above(&mut found, seen) {
             warning = Some(format!(
                 "the log was replaced by an older one: it ends with epoch {}, but this host has \
@@ -164,7 +168,7 @@ pub fn claim_on_host<S: Storage, R: Replay>(
                 found.epoch()
             ));
         }
-        Ok((found, replayed))
+        Ok((found, opened.replay))
     };
     let proof = Fencing::Proved(Arc::new(ownership.clone()));
     let claimed = claim_with_proof(open, ownership, &proof, cluster, node, value)?;

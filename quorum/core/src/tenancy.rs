@@ -4,6 +4,6 @@
 
 pub use crate::disks::manager::term_log_index::TermLogIndex;
 pub use quorum_protocol::tenancy::{
-    Batch, DiskAccessRight, FreezeInput, FreezeOutput, Input, LogPlace, Output, Phase, Plan, Setup,
+    DiskAccessRight, FreezeInput, FreezeOutput, Input, LogPlace, Output, Phase, Plan, Setup,
     Tenancy, TermHistory, handle_freeze, poll_freeze,
 };

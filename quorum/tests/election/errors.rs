@@ -5,6 +5,7 @@ use qlog::Storage;
 use quorum::election::{Election, ErrorKind, Rejection, State, StateError};
 use quorum::testing::Disk;
 use std::error::Error as _;
+use std::os::unix::fs::FileExt;
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
@@ -97,13 +98,46 @@ fn unreachable_disk_is_transient_and_a_damaged_log_is_not() {
         .position(|it| it == [b'+'; 4096])
         .unwrap();
     let file = std::fs::File::options().write(true).open(path).unwrap();
-    std::os::unix::fs::FileExt::write_all_at(&file, &[0; 512], block as u64 * 4096).unwrap();
+    file.write_all_at(&[0; 512], block as u64 * 4096).unwrap();
     let error = disk.election(3).open::<Count>().unwrap_err();
     assert_eq!(
         (error.kind(), error.is_transient()),
         (ErrorKind::BadLog, false)
     );
     assert!(error.to_string().contains("qctl log verify"), "{error}");
+}
+
+#[test]
+fn a_log_without_superblocks_is_refused_and_not_reformatted() {
+    let disk = Disk::new().unwrap();
+    let leader = ok(node(&disk, 1).campaign());
+    ok(add(&leader));
+    // It has the whole state, and has passed the checks of a start.
+    let follower = node(&disk, 2);
+    ok(follower.read_at(1, |_| ()));
+    ok(leader.resign());
+
+    let path = disk.host_files(1).with_file_name("disk");
+    let image = std::fs::read(&path).unwrap();
+    let file = std::fs::File::options()
+        .read(true)
+        .write(true)
+        .open(path)
+        .unwrap();
+    let places = (0..image.len()).step_by(512);
+    let places = places.filter(|at| image[*at..].starts_with(b"QLOG-SB"));
+    let places = Vec::from_iter(places.map(|at| at as u64 + 16));
+    for at in &places {
+        file.write_all_at(&[0xdb; 64], *at).unwrap();
+    }
+    assert_eq!(failure(follower.campaign()), ErrorKind::BadLog);
+    let error = disk.election(3).open::<Count>().unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::BadLog, "{error}");
+    for at in places {
+        let mut bytes = [0; 64];
+        file.read_exact_at(&mut bytes, at).unwrap();
+        assert_eq!(bytes, [0xdb; 64]);
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@
 use super::{Error, ErrorKind};
 use crate::arbiter::Ownership;
 use crate::block::content::{self, WINDOW_BYTES};
-use crate::log::{ExpectedCluster, LogError};
+use crate::log::{self, ExpectedCluster, LogError};
 use crate::lun::Lun;
 use qlog::{Cluster, Epoch, Format, OpenError, Storage};
 use quorum_protocol::arbitration::Mode;
@@ -55,10 +55,7 @@ pub(super) fn create(
     let storage = part
         .map_err(Error::unavailable)?
         .owned_by(ownership.clone());
-    // A single flush could exceed the command timeout. A failed one also fails the next write.
-    let mut flush = |_| drop(storage.flush());
-    qlog::create(&storage, format, label, &mut flush).map_err(Error::unavailable)?;
-    Ok(())
+    log::create(&storage, format, label).map_err(Error::unavailable)
 }
 
 fn last_epoch(disk: &impl Storage, expected: ExpectedCluster<'_>) -> Result<Option<Epoch>, Error> {

@@ -19,22 +19,21 @@ use super::term::Message;
 use super::{Error, ErrorKind, State, lock};
 use crate::arbiter::Ownership;
 use crate::hand_over::Successor;
+use crate::host::now;
 use crate::host::wall_clock::wall_ms_at;
 use crate::log::{self, ParkError};
 use crate::lun::{Lun, LunStorage};
-use crate::read_back::{Outcome, ReadBack};
+use crate::read_back::confirm_owner;
 use qlog::maintenance::{
-    Admission, End, Ending, StateReplay, checked_snapshot, confirm, force_checkpoint, record_end,
+    Admission, End, Ending, StateReplay, checked_snapshot, force_checkpoint, record_end,
     record_successor, term_of, test_write,
 };
 use qlog::{Cluster, Layout, Log, Lsn, StoreError};
-use quorum_protocol::tenancy::{Batch, Discontinuity, Input};
+use quorum_protocol::log_writer::{Batch, Discontinuity, LogKind, LogWriter, Outcome};
+use quorum_protocol::tenancy::Input;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
-use std::time::{Duration, Instant};
-
-/// How long after the last record or claim it is sealed, which also shows it to followers.
-const SEAL_AFTER: Duration = Duration::from_millis(50);
+use std::time::Duration;
 
 /// What the term needs to know about a claim of the log.
 #[derive(Clone, Copy)]
@@ -54,7 +53,6 @@ pub(super) struct Writer<S> {
     open: Option<OpenLog<S>>,
     batch: Batch<Vec<u8>>,
     replies: Vec<Reply>,
-    seal_at: Option<Instant>,
     has_failed: bool,
 }
 
@@ -63,7 +61,7 @@ struct OpenLog<S> {
     state: Timed<S>,
     admission: Admission,
     ownership: Ownership,
-    read_back: ReadBack,
+    writer: LogWriter,
 }
 
 impl<S: State> Writer<S> {
@@ -83,7 +81,6 @@ impl<S: State> Writer<S> {
             open: None,
             batch: Batch::default(),
             replies: Vec::new(),
-            seal_at: None,
             has_failed: false,
         }
     }
@@ -91,14 +88,10 @@ impl<S: State> Writer<S> {
     pub(super) fn run(mut self) {
         self.queue.stopwatch.attach();
         loop {
-            // Checked before each task, because a stream of reads must not put the seal off.
-            if self.seal_at.take_if(|at| *at <= Instant::now()).is_some() {
-                self.with_log(|_, open| confirm(&open.log).map_err(Error::unavailable));
-            }
-            self.with_log(Self::verify);
-            let pause = (self.open.as_ref()).map_or(Duration::MAX, |open| open.read_back.pause());
-            let idle =
-                (self.seal_at).map_or(pause, |at| at.saturating_duration_since(Instant::now()));
+            self.with_log(Self::tend);
+            let idle = (self.open.as_ref()).map_or(Duration::MAX, |open| {
+                open.writer.due().saturating_since(now())
+            });
             match self.queue.next_task(self.open.is_some(), idle) {
                 Task::Claim(ownership) => {
                     let claimed = self.claim(ownership);
@@ -161,9 +154,8 @@ impl<S: State> Writer<S> {
             incarnation: log.incarnation(),
         };
         self.queue.stopwatch.count_apply_as(Call::Commit);
-        self.seal_at = Some(Instant::now() + SEAL_AFTER);
         self.open = Some(OpenLog {
-            read_back: ReadBack::new(&log, ownership.clone(), Some(self.lun.clone())),
+            writer: LogWriter::new(&log, LogKind::Followed, now()),
             log,
             state,
             admission: Admission::new(&claim.layout),
@@ -206,9 +198,8 @@ impl<S: State> Writer<S> {
             open.state
                 .apply(record)
                 .map_err(|error| Error::new(ErrorKind::BadLog, error))?;
-            open.log
-                .append_durable(record)
-                .map_err(Error::unavailable)?;
+            let written = open.writer.write(&open.log, &[record], now);
+            written.map_err(Error::unavailable)?;
         }
         self.acknowledge(open)
     }
@@ -259,13 +250,8 @@ impl<S: State> Writer<S> {
         if let Some(warning) = open.admission.take_warning() {
             self.candidate.events.emit(Level::Warning, warning);
         }
-        let mut last = None;
-        for record in self.batch.unwritten() {
-            last = Some(open.log.append(record).map_err(Error::unavailable)?);
-        }
-        if let Some(ticket) = last {
-            open.log.commit(ticket).map_err(Error::unavailable)?;
-        }
+        let written = open.writer.write(&open.log, self.batch.unwritten(), now);
+        written.map_err(Error::unavailable)?;
         self.acknowledge(open)
     }
 
@@ -323,11 +309,8 @@ impl<S: State> Writer<S> {
         open.ownership
             .check_before_write()
             .map_err(Error::not_leader)?;
-        if !self.batch.unwritten().is_empty() {
-            self.seal_at = Some(Instant::now() + SEAL_AFTER);
-            if std::mem::take(&mut self.has_failed) {
-                self.report(Message::WriteSucceeded);
-            }
+        if !self.batch.unwritten().is_empty() && std::mem::take(&mut self.has_failed) {
+            self.report(Message::WriteSucceeded);
         }
         self.forget_records_before(open.log.position().next)?;
         self.replies.drain(..).for_each(|reply| reply());
@@ -345,13 +328,14 @@ impl<S: State> Writer<S> {
         Ok(())
     }
 
-    /// Reads back the next piece of the log if one is due, and repairs it from the state.
-    fn verify(&mut self, open: &mut OpenLog<S>) -> Result<(), Error> {
+    /// Seals the log and reads it back as far as that is due, and repairs it from the state.
+    fn tend(&mut self, open: &mut OpenLog<S>) -> Result<(), Error> {
         let checkpoint = || {
             let upto = Lsn(open.log.position().durable.0 - 1);
             Some((upto, checked_snapshot(&open.log, &open.state).ok()?))
         };
-        let outcome = open.read_back.step(&open.log, None, checkpoint);
+        let confirm = || confirm_owner(&open.ownership, Some(&self.lun));
+        let outcome = (open.writer).tend_and_repair(&open.log, None, now, checkpoint, confirm);
         match outcome.map_err(Error::unavailable)? {
             // Otherwise the failed reads of an idle leader would add up, and end its term.
             Some(Outcome::Intact) if self.has_failed => {
@@ -375,7 +359,7 @@ impl<S: State> Writer<S> {
             let end = End {
                 ending,
                 status: None,
-                wall_ms: Some(wall_ms_at(crate::host::now())),
+                wall_ms: Some(wall_ms_at(now())),
             };
             record_end(&open.log, end);
             record_successor(&open.log, successor);

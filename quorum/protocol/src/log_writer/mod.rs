@@ -7,11 +7,15 @@
 //! ```
 //!
 //! The driver provides the storage and the clock. A failed write ends the log's handle, so the
-//! driver opens the log again after a clean round.
+//! driver opens the log again after a clean round. A [`Batch`] then knows what to write again.
 
+mod batch;
 mod opening;
+mod repairs;
 
+pub use batch::{Batch, Discontinuity};
 pub use opening::{Opened, Reading, Refusal, Spare, open};
+pub use repairs::Outcome;
 
 use crate::Instant;
 use qlog::maintenance::{Damage, Verdict, Verifier, confirm, repair};
@@ -41,6 +45,8 @@ pub struct LogWriter {
     claimed_at: Instant,
     seal_at: Option<Instant>,
     verifier: Verifier,
+    /// What the last step with repairs has concluded.
+    last: Outcome,
 }
 
 impl LogWriter {
@@ -55,6 +61,7 @@ impl LogWriter {
             claimed_at: now,
             seal_at: (kind == LogKind::Followed).then(|| now + SEAL_DELAY),
             verifier,
+            last: Outcome::Intact,
         }
     }
 
@@ -68,6 +75,23 @@ impl LogWriter {
     #[must_use]
     pub const fn claimed_at(&self) -> Instant {
         self.claimed_at
+    }
+
+    /// Appends `records`, and commits them together.
+    ///
+    /// # Errors
+    /// Fails if a record has no room, or like [`Self::commit`].
+    pub fn write(
+        &mut self,
+        log: &Log<impl Storage>,
+        records: &[impl AsRef<[u8]>],
+        clock: impl Fn() -> Instant,
+    ) -> Result<(), WriteError> {
+        let mut last = None;
+        for record in records {
+            last = Some(log.append(record.as_ref())?);
+        }
+        last.map_or(Ok(()), |last| self.commit(log, last, clock))
     }
 
     /// Makes the appended records durable, up to that of `last`.

@@ -14,7 +14,6 @@
 //! | `freeze` | freezing the command during a pause of the disk, and thawing it |
 //! | `shutdown` | release, hand-over by a mark in the log, loss, and giving up after a hang |
 //! | `failed_writes` | failed writes: claiming the log again, or stepping down |
-//! | `batch` | which records a leader writes again after that claim |
 //! | `setup` | a tenancy's options |
 //!
 //! Only the [arbiter's machine](crate::arbitration) decides which node owns the disk. Before each
@@ -29,7 +28,6 @@
 //! * The hand-over mark is sent only by an owner that still holds the disk, and cannot be undone.
 //! * A loss is handled once, and every wait has a timeout.
 
-mod batch;
 mod command;
 mod failed_writes;
 mod freeze;
@@ -38,7 +36,6 @@ mod setup;
 mod shutdown;
 mod startup;
 
-pub use batch::{Batch, Discontinuity};
 pub use freeze::{FreezeInput, FreezeOutput, handle_freeze, poll_freeze};
 pub use io::{DiskAccessRight, Input, LogPlace, Output, Phase, Plan, TermHistory};
 pub use setup::Setup;

@@ -9,9 +9,10 @@ use super::World;
 use crate::arbitration::node::{Belief, Program};
 use quorum_protocol::Machine as _;
 use quorum_protocol::arbitration::{Config, Mode, Request};
+use quorum_protocol::log_writer::Batch;
 use quorum_protocol::tenancy::{
-    Batch, DiskAccessRight, FreezeInput, Input, LogPlace, Output, Phase, Setup, Tenancy,
-    handle_freeze, poll_freeze,
+    DiskAccessRight, FreezeInput, Input, LogPlace, Output, Phase, Setup, Tenancy, handle_freeze,
+    poll_freeze,
 };
 use quorum_protocol::times::Times;
 use std::time::Duration;
