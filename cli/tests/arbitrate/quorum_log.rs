@@ -142,6 +142,27 @@ fn the_owner_repairs_a_damaged_superblock() {
 }
 
 #[test]
+fn a_log_without_superblocks_is_refused_and_not_reformatted() {
+    retry_if_late(|| {
+        let world = World::new();
+        let path = world.create_log_file("qctl");
+        let mut image = std::fs::read(&path).unwrap();
+        for block in image.chunks_mut(4096) {
+            if block.starts_with(b"QLOG-SB") {
+                block[16..].fill(0xdb);
+            }
+        }
+        std::fs::write(&path, &image).unwrap();
+        let mut qctl = world.start(1, &[&format!("--log={path}")], &["true"]);
+        qctl.until("held");
+        let (code, error) = qctl.wait_for_exit();
+        assert_ne!(code, Some(0));
+        assert!(error.contains("every superblock is damaged"), "{error}");
+        assert!(std::fs::read(&path).unwrap() == image);
+    });
+}
+
+#[test]
 fn a_parked_disk_is_taken_by_the_next_node_before_its_wait_is_over() {
     retry_if_late(|| {
         let world = World::new();

@@ -16,7 +16,6 @@ pub mod keeper;
 pub mod log;
 pub mod lun;
 pub mod process;
-pub mod read_back;
 pub mod rehearsal;
 pub mod setup;
 #[cfg(test)]

@@ -11,6 +11,7 @@ use crate::arbiter::{Fenced, Ownership, Stage};
 use crate::host::epoch_file::EpochFile;
 use crate::host::now;
 use crate::host::wall_clock::wall_ms_at;
+use crate::lun::Lun;
 use qlog::maintenance::{Claimant, claim_above, last_term, record_term};
 use qlog::{
     Claim, ClaimError, Fencing, Format, Log, OpenError, Owner, Proof, Recovered, Replay, Storage,
@@ -244,6 +245,19 @@ pub fn repeat_while_transient<T>(
 pub fn park<S: Storage>(log: &Log<S>, ownership: &Ownership) -> Result<(), ParkError> {
     let is_settled = ownership.stage() >= Stage::Owner;
     log_writer::park(log, is_settled, || ownership.relinquish())
+}
+
+/// Establishes that a log which looks damaged has not been written by a successor, and is not on
+/// another disk. Waits for a clean round that is sent from now on.
+///
+/// # Errors
+/// Fails if the term ends first, or if `lun` does not confirm its WWID.
+pub fn confirm_owner(ownership: &Ownership, lun: Option<&Lun>) -> io::Result<()> {
+    let (found_at, mut seen) = (now(), ownership.proved_until());
+    while ownership.last_proof() <= found_at {
+        seen = (ownership.wait_for_proof_beyond(seen)).map_err(io::Error::other)?;
+    }
+    lun.map_or(Ok(()), Lun::confirm_disk)
 }
 
 /// Formats `storage` under an ownership.

@@ -4,10 +4,11 @@
 
 use super::quorum_log::OwnedLog;
 use qlog::{Lsn, Storage};
-use quorum_arbiter::arbiter::Ownership;
+use quorum_arbiter::arbiter::{Ownership, now};
+use quorum_arbiter::log::confirm_owner;
 use quorum_arbiter::lun::Lun;
 use quorum_arbiter::process::threads;
-use quorum_arbiter::read_back::{Outcome, ReadBack};
+use quorum_protocol::log_writer::{LogKind, LogWriter, Outcome};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -46,22 +47,24 @@ impl LogVerifier {
     ) -> io::Result<()> {
         // A failed read of the log's own storage would prevent the hand-over mark.
         let reader = lun.as_ref().map(Lun::reader);
-        let mut read_back = ReadBack::new(log, ownership.clone(), lun);
+        let mut writer = LogWriter::new(log, LogKind::Plain, now());
         let (this, log, mut has_failed) = (self.clone(), Arc::downgrade(log), false);
         let verify = move || {
             loop {
                 // Under SCSI-2, only a unit attention shows a reset. Right after a round, none is
                 // pending that a read could take away from the arbiter.
                 let next_round = || ownership.wait_for_proof_beyond(ownership.proved_until());
-                if ownership.key().is_some() && read_back.pause() < SLEEP_MAX {
-                    std::thread::sleep(read_back.pause());
+                let pause = writer.due().saturating_since(now());
+                if ownership.key().is_some() && pause < SLEEP_MAX {
+                    std::thread::sleep(pause);
                 } else if next_round().is_err() {
                     return;
                 }
                 let _step = this.pause();
                 let Some(log) = log.upgrade() else { return };
                 let reader = reader.as_ref().map(|reader| reader as &dyn Storage);
-                match read_back.step(&log, reader, || checkpoint.clone()) {
+                let confirm = || confirm_owner(&ownership, lun.as_ref());
+                match writer.tend_and_repair(&log, reader, now, || checkpoint.clone(), confirm) {
                     Ok(None) => {}
                     Ok(Some(Outcome::Intact)) => has_failed = false,
                     Ok(Some(Outcome::Superseded(_))) => return report(Finding::Superseded),

@@ -23,7 +23,6 @@ use crate::host::now;
 use crate::host::wall_clock::wall_ms_at;
 use crate::log::{self, ParkError};
 use crate::lun::{Lun, LunStorage};
-use crate::read_back::confirm_owner;
 use qlog::maintenance::{
     Admission, End, Ending, StateReplay, checked_snapshot, force_checkpoint, record_end,
     record_successor, term_of, test_write,
@@ -334,7 +333,7 @@ impl<S: State> Writer<S> {
             let upto = Lsn(open.log.position().durable.0 - 1);
             Some((upto, checked_snapshot(&open.log, &open.state).ok()?))
         };
-        let confirm = || confirm_owner(&open.ownership, Some(&self.lun));
+        let confirm = || log::confirm_owner(&open.ownership, Some(&self.lun));
         let outcome = (open.writer).tend_and_repair(&open.log, None, now, checkpoint, confirm);
         match outcome.map_err(Error::unavailable)? {
             // Otherwise the failed reads of an idle leader would add up, and end its term.

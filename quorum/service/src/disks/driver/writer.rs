@@ -6,7 +6,6 @@ use qlog::{Cluster, Format, Storage};
 use quorum_arbiter::arbiter::{Ownership, Stage, now};
 use quorum_arbiter::log::{self, Claimed, ExpectedCluster, LogError};
 use quorum_arbiter::lun::{Lun, LunStorage};
-use quorum_arbiter::read_back::confirm_owner;
 use quorum_core::database::Database;
 use quorum_core::disks::manager::{
     Guards, LogClaim, LogJob, LogKind, LogOpener, LogUpdate, SharedKeys, TermLog,
@@ -144,7 +143,7 @@ impl Worker {
             replica,
             keys: &*self.keys,
             is_hosted: lun.is_hosted(),
-            confirm_owner: &|| confirm_owner(&right, Some(lun)),
+            confirm_owner: &|| log::confirm_owner(&right, Some(lun)),
             reformat: &|storage: &LunStorage| self.create_empty_log(storage),
             guards: Guards::ALL_ON,
         };
