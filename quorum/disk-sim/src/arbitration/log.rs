@@ -1,4 +1,4 @@
-//! A world's quorum log: the real `qlog` on a region of the simulated disk.
+//! A world's quorum log: the real `qlog` and its real writer, on a region of the simulated disk.
 //!
 //! `qlog` is synchronous, so each operation runs instantly between two steps of the world. A real
 //! write from the node's nexus first determines whether the disk admits its writes. One write of
@@ -18,7 +18,9 @@ use qlog::{
     Claim, Cluster, Entry, Fencing, Format, Log, Lsn, OpenError, Owner, Proof, Replay, Storage,
     WriteError,
 };
+use quorum_protocol::Instant;
 use quorum_protocol::arbitration::ParkedMark;
+use quorum_protocol::log_writer::{self, LogKind, LogWriter, Refusal};
 use quorum_protocol::times::Times;
 use scsi::reservation::Key;
 use std::collections::{BTreeMap, BTreeSet};
@@ -148,6 +150,7 @@ impl Proof for OwnershipProof {
 /// An owner's open log handle.
 struct OpenLog {
     log: Log<RegionHandle>,
+    writer: LogWriter,
     proof: Arc<OwnershipProof>,
     /// The last records, for the next checkpoint.
     recent: Vec<u64>,
@@ -156,6 +159,8 @@ struct OpenLog {
 /// The log of a world.
 pub(crate) struct QuorumLog {
     port: RegionHandle,
+    /// The time of the next operation.
+    now: Instant,
     open: BTreeMap<u8, OpenLog>,
     /// The acknowledged records, which every later owner must find.
     acknowledged: Vec<u64>,
@@ -225,6 +230,7 @@ impl QuorumLog {
         qlog::create(&port, format, label(times), &mut |_| {}).expect("the region is there");
         Self {
             port,
+            now: Instant::ZERO,
             open: BTreeMap::new(),
             acknowledged: Vec::new(),
             exposed: false,
@@ -239,7 +245,13 @@ impl QuorumLog {
     }
 
     /// Sets whether the next operation's writes are admitted, and which fault to inject into them.
-    pub(crate) fn prepare_writes(&self, admits: bool, fault: Option<(u64, WriteFault)>) {
+    pub(crate) fn prepare_writes(
+        &mut self,
+        now: Instant,
+        admits: bool,
+        fault: Option<(u64, WriteFault)>,
+    ) {
+        self.now = now;
         let mut region = self.port.lock();
         region.admits = admits;
         region.fault = fault;
@@ -277,33 +289,24 @@ impl QuorumLog {
         self.exposed
     }
 
-    /// Reads the log and starts an epoch for a new owner.
+    /// Reads the log and starts an epoch for a new owner. Writes any `new_times` to the label.
     ///
     /// # Errors
     /// Fails if an acknowledged record is missing or the log is unreadable.
     pub(crate) fn claim(
         &mut self,
-        node: u8,
-        key: Option<Key>,
-        rng: &mut Rng,
-    ) -> Result<LogOutcome, String> {
-        self.claim_relabelling(node, key, None, rng)
-    }
-
-    /// Like [`Self::claim`], and writes any `new_times` to the label.
-    pub(crate) fn claim_relabelling(
-        &mut self,
-        node: u8,
-        key: Option<Key>,
+        (node, key): (u8, Option<Key>),
+        kind: LogKind,
         new_times: Option<Times>,
         rng: &mut Rng,
     ) -> Result<LogOutcome, String> {
         self.open.remove(&node);
         self.mark.take();
         let mut found = ReplayedTokens::default();
-        let mut recovered = match qlog::open(self.port.clone(), &mut found) {
-            Ok(recovered) => recovered,
-            Err(OpenError::Read { .. }) => return Ok(self.finish_operation(false)),
+        let read = |port| Ok((qlog::open(port, &mut found)?, ()));
+        let mut recovered = match log_writer::open(|| Ok(self.port.clone()), read, None) {
+            Ok(opened) => opened.log,
+            Err(Refusal::Open(OpenError::Read { .. })) => return Ok(self.finish_operation(false)),
             Err(_) if self.exposed => return Ok(self.finish_operation(false)),
             Err(why) => return Err(format!("n{node} cannot read the log: {why}")),
         };
@@ -336,6 +339,7 @@ impl QuorumLog {
             return Ok(self.finish_operation(false));
         };
         let mut open = OpenLog {
+            writer: LogWriter::new(&log, kind, self.now),
             log,
             proof,
             recent: found.0,
@@ -348,16 +352,19 @@ impl QuorumLog {
         Ok(self.finish_operation(succeeded))
     }
 
-    /// Appends a record. `proved` is whether the writer's proof of disk ownership is still valid.
+    /// Appends a record, after any seal or reading back that has become due. `proved` is whether the
+    /// writer's proof of disk ownership is still valid.
     pub(crate) fn append(&mut self, node: u8, record: u64, proved: bool) -> LogOutcome {
         let Some(open) = self.open.get_mut(&node) else {
             return self.finish_operation(false);
         };
         open.proof.0.store(proved, Ordering::Relaxed);
-        let bytes = record.to_le_bytes();
-        let mut answer = open.log.append_durable(&bytes);
+        let (records, clock) = ([record.to_le_bytes()], || self.now);
+        // A failed seal or a rival ends the handle, which fails the record too.
+        let _tended = open.writer.tend(&open.log, None, clock);
+        let mut answer = open.writer.write(&open.log, &records, clock);
         if matches!(answer, Err(WriteError::Full { .. })) && open.checkpoint() {
-            answer = open.log.append_durable(&bytes);
+            answer = open.writer.write(&open.log, &records, clock);
         }
         let succeeded = answer.is_ok();
         if succeeded {
@@ -380,7 +387,7 @@ impl QuorumLog {
         let parked = self
             .open
             .get(&node)
-            .is_some_and(|open| open.log.park().is_ok());
+            .is_some_and(|open| log_writer::park(&open.log, true, || ()).is_ok());
         self.open.remove(&node);
         self.finish_operation(parked)
     }

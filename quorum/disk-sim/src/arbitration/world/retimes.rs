@@ -11,6 +11,7 @@ use crate::arbitration::log::{LOG_NAME, QuorumLog};
 use crate::arbitration::node::Belief;
 use quorum_protocol::arbitration::retime::{Action, Goal, Refusal, Retime, Survey, Task};
 use quorum_protocol::arbitration::{Arbitration, ClusterTag, Event, Request, Stage};
+use quorum_protocol::log_writer::LogKind;
 use quorum_protocol::tenancy::Input;
 use quorum_protocol::times::Times;
 use scsi::reservation::Key;
@@ -214,7 +215,7 @@ impl World {
         self.begin_log_write(index);
         let (number, key) = (self.nodes[index].number, self.nodes[index].key);
         let log = self.log.as_mut().expect("these worlds have a log");
-        let done = match log.claim_relabelling(number, key, Some(times), &mut self.rng) {
+        let done = match log.claim((number, key), LogKind::Plain, Some(times), &mut self.rng) {
             Ok(done) => done,
             Err(what) => {
                 (self.checkers).record_if_violated(Property::Acknowledged, Err(what));

@@ -6,6 +6,7 @@
 use super::super::tenancies::Report;
 use super::{Property, World};
 use crate::arbitration::turns::Turn;
+use quorum_protocol::log_writer::LogKind;
 use quorum_protocol::tenancy::Input;
 
 /// Maximum number of records in one batch.
@@ -42,7 +43,8 @@ impl World {
         let node = &self.nodes[index];
         let is_resuming = !node.tenant.batch.unwritten().is_empty();
         let log = self.log.as_mut().expect("an election has a log");
-        let done = match log.claim(node.number, node.key, &mut self.rng) {
+        let owner = (node.number, node.key);
+        let done = match log.claim(owner, LogKind::Followed, None, &mut self.rng) {
             Ok(done) => done,
             Err(what) => {
                 (self.checkers).record_if_violated(Property::Acknowledged, Err(what));

@@ -19,6 +19,7 @@ use crate::arbitration::faults::{FaultKind, late_max_ms};
 use crate::arbitration::log::{LogOutcome, QuorumLog, WriteFault};
 use crate::arbitration::node::Belief;
 use quorum_protocol::arbitration::{Mode, ParkedMark};
+use quorum_protocol::log_writer::LogKind;
 use quorum_protocol::tenancy::{DiskAccessRight, Input};
 use scsi::reservation::Key;
 use std::collections::{BTreeMap, BTreeSet};
@@ -152,7 +153,7 @@ impl World {
             return;
         };
         let done = if opens {
-            match log.claim(number, key, &mut self.rng) {
+            match log.claim((number, key), LogKind::Plain, None, &mut self.rng) {
                 Ok(done) => done,
                 Err(what) => {
                     self.checkers
@@ -246,8 +247,8 @@ impl World {
             };
             self.count_and_trace_fault(kind, || format!("the log of n{}", write.node));
         }
-        if let Some(log) = &self.log {
-            log.prepare_writes(admitted, write_fault);
+        if let Some(log) = &mut self.log {
+            log.prepare_writes(self.now, admitted, write_fault);
         }
         (token, admitted)
     }
