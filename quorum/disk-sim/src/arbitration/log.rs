@@ -352,8 +352,8 @@ impl QuorumLog {
         Ok(self.finish_operation(succeeded))
     }
 
-    /// Appends a record, after any seal or reading back that has become due. `proved` is whether the
-    /// writer's proof of disk ownership is still valid.
+    /// Appends a record, after any seal or reading back that has become due. `proved` is whether
+    /// the writer's proof of disk ownership is still valid.
     pub(crate) fn append(&mut self, node: u8, record: u64, proved: bool) -> LogOutcome {
         let Some(open) = self.open.get_mut(&node) else {
             return self.finish_operation(false);

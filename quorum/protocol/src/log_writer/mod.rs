@@ -116,8 +116,8 @@ impl LogWriter {
         self.seal_at.map_or(verify_at, |at| at.min(verify_at))
     }
 
-    /// Seals the log and reads its next piece back, as far as those are due. Reads through `reader`,
-    /// or else the log's own storage. Call this before each job, so that none can put it off.
+    /// Seals the log and reads its next piece back, as far as those are due. Reads through
+    /// `reader`, or else the log's own storage. Call this before each job, so that none delays it.
     ///
     /// # Errors
     /// Fails if the disk does not respond. That may have been a unit attention, so write nothing

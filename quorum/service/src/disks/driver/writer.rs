@@ -57,8 +57,8 @@ impl Writer {
         Ok(Self { orders })
     }
 
-    /// Reads the log and begins a new epoch in it. This node must hold the disk. A hosted log is not
-    /// read if its contents match `replica`.
+    /// Reads the log and begins a new epoch in it. This node must hold the disk. A hosted log is
+    /// not read if its contents match `replica`.
     pub(crate) fn claim(&self, claim: LogClaim, lun: Lun, ownership: Ownership, replica: Database) {
         self.send_order(WriterOrder::Claim(Box::new((
             claim, lun, ownership, replica,
