@@ -20,29 +20,33 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(180);
 fn url_behind_black_hole(disk: &Disk, is_faulty: &Arc<AtomicBool>) -> String {
     let is_faulty = Arc::clone(is_faulty);
     let to_target = move |length| length <= SMALL_BYTES || !is_faulty.load(Ordering::SeqCst);
-    url_behind(disk, to_target, |_| true)
+    url_behind(disk, to_target, || |_| true)
 }
 
-/// Returns the disk's URL behind a proxy that delivers this many bits a second from the target,
-/// after a burst of 32 KiB.
-fn url_behind_slow_link(disk: &Disk, rate: u32) -> String {
+/// Returns a link that delivers this many bits a second, after a burst of 32 KiB. All its clones
+/// share that rate.
+fn slow_link(rate: u32) -> impl Link {
     let time_of = move |bytes: usize| Duration::from_secs(bytes as u64 * 8) / rate;
     let free_at = Arc::new(Mutex::new(Instant::now()));
-    let from_target = move |length| {
+    move |length| {
         let mut free_at = free_at.lock().unwrap();
         *free_at = Instant::now().max(*free_at) + time_of(length);
         let backlog = free_at.saturating_duration_since(Instant::now());
         std::thread::sleep(backlog.saturating_sub(time_of(32 << 10)));
         true
-    };
-    url_behind(disk, |_| true, from_target)
+    }
 }
 
 /// Decides whether a piece of data of this length passes, and may delay it.
 trait Link: Fn(usize) -> bool + Clone + Send + 'static {}
 impl<F: Fn(usize) -> bool + Clone + Send + 'static> Link for F {}
 
-fn url_behind(disk: &Disk, to_target: impl Link, from_target: impl Link) -> String {
+/// Returns the disk's URL behind a proxy, which calls `from_target` for each connection's link.
+fn url_behind<L: Link>(
+    disk: &Disk,
+    to_target: impl Link,
+    from_target: impl Fn() -> L + Send + 'static,
+) -> String {
     let (portal, rest) = disk.url["iscsi://".len()..].split_once('/').unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("iscsi://{}/{rest}", listener.local_addr().unwrap());
@@ -51,7 +55,7 @@ fn url_behind(disk: &Disk, to_target: impl Link, from_target: impl Link) -> Stri
         for near in listener.incoming().map_while(Result::ok) {
             let far = TcpStream::connect(&portal).unwrap();
             let (from, to) = (far.try_clone().unwrap(), near.try_clone().unwrap());
-            forward(from, to, from_target.clone());
+            forward(from, to, from_target());
             forward(near, far, to_target.clone());
         }
     });
@@ -136,7 +140,8 @@ fn takeover_over_a_slow_link_keeps_the_disk_while_it_reads_the_log() {
     retry_if_late(|| {
         let options = ["--profile=medium", "--log=disk", "--wait"];
         let (disk, owner) = owner_with_log(&options);
-        let url = url_behind_slow_link(&disk, 1_000_000);
+        let shared = slow_link(1_000_000);
+        let url = url_behind(&disk, |_| true, move || shared.clone());
         let mut standby = disk.arbitrate_at(&url, 2, "pr", &options);
         standby.until("lost");
         drop(owner);
@@ -151,7 +156,8 @@ fn link_that_is_fast_only_for_a_burst_fails_the_rehearsal() {
     retry_if_late(|| {
         let options = ["--profile=default", "--log=disk", "--wait"];
         let (disk, _owner) = owner_with_log(&options);
-        let url = url_behind_slow_link(&disk, 500_000);
+        // On a shared link, the read of the log would use up the burst, or delay an earlier step.
+        let url = url_behind(&disk, |_| true, || slow_link(500_000));
         let report = next_report(&disk.arbitrate_at(&url, 2, "pr", &options));
         assert_eq!(report["would_fail"], true, "{report}");
         assert_eq!(
@@ -170,7 +176,7 @@ fn waiting_host_shows_its_verdict_to_monitoring() {
         owner.until("owner");
         let is_cut = Arc::new(AtomicBool::new(false));
         let cut = Arc::clone(&is_cut);
-        let url = url_behind(&disk, move |_| !cut.load(Ordering::SeqCst), |_| true);
+        let url = url_behind(&disk, move |_| !cut.load(Ordering::SeqCst), || |_| true);
         let options = ["--profile=medium", "--wait", "--metrics=127.0.0.1:0"];
         let mut standby = disk.arbitrate_at(&url, 2, "pr", &options);
         standby.until("registered");

@@ -90,16 +90,16 @@ fn a_node_names_the_changes_that_a_rolled_back_witness_has_lost() {
     // A snapshot of the whole machine keeps the file's inode, and has the same change counts.
     let files = ["quorum-disk", "quorum-disk.count"];
     let files = files.map(|name| world.file("c/state/witness").join(name));
-    let snapshot = files
-        .iter()
-        .rev()
-        .map(|file| (file, fs::read(file).unwrap()));
-    let snapshot = Vec::from_iter(snapshot);
+    let read = || files.each_ref().map(|file| fs::read(file).unwrap());
+    // A snapshot shows one moment, and the owner still writes to the witness.
+    let snapshot = until("a copy between two writes", || {
+        Some(read()).filter(|copy| *copy == read())
+    });
     set_shop_value(&world, "a", "only-on-a");
     world.until_stored("a");
     power_off(&world, "a");
     power_off(&world, "c");
-    for (file, bytes) in snapshot {
+    for (file, bytes) in files.iter().zip(snapshot) {
         fs::write(file, bytes).unwrap();
     }
 
