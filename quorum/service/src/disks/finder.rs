@@ -5,7 +5,7 @@
 //! that way, because their logs have the same name.
 
 use crate::base::Context;
-use crate::disks::driver::recognition::{check_by_log, is_wwid};
+use crate::disks::driver::recognition::{ProbeError, check_in_use, is_wwid, open_by_log};
 use crate::disks::{Disks, driver as disk};
 use quorum_arbiter::setup::ExpectedDisk;
 use quorum_core::arbitration::Mode;
@@ -120,13 +120,13 @@ impl Finder {
 
     /// Checks that a member could use the disk. A standby port reports the identity too, but under
     /// SCSI-2 the owner's reservation permits nothing more. Returns the disk's name.
-    pub(crate) fn probe(&self, place: &DiskPlace) -> Result<String, String> {
+    pub(crate) fn probe(&self, place: &DiskPlace) -> Result<String, ProbeError> {
         if self.seat.mode == Mode::Spc2 {
-            self.identify(place)
+            Ok(self.identify(place)?)
         } else if self.is_unnamed(place) {
-            check_by_log(&self.seat, PROBE_TIMEOUT, true).map(|()| self.seat.disk.clone())
+            check_in_use(&self.seat, PROBE_TIMEOUT).map(|()| self.seat.disk.clone())
         } else {
-            self.find(place)
+            Ok(self.find(place)?)
         }
     }
 
@@ -167,7 +167,7 @@ impl Finder {
         identify: impl Fn(&disk::Seat) -> Result<Identity, String>,
     ) -> Result<String, String> {
         if self.is_unnamed(place) {
-            return check_by_log(&self.seat, PROBE_TIMEOUT, false).map(|()| self.seat.disk.clone());
+            return open_by_log(&self.seat, PROBE_TIMEOUT).map(|_| self.seat.disk.clone());
         }
         let mut why = None;
         for name in self.names(place)? {

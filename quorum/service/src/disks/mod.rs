@@ -38,7 +38,7 @@ pub(crate) mod slots;
 pub(crate) mod standby;
 mod without_disk;
 
-pub(crate) use driver::recognition::is_wwid;
+pub(crate) use driver::recognition::{ProbeError, is_wwid};
 pub(crate) use feeder::Feeder;
 pub use finder::DiskNames;
 pub(crate) use finder::Finder;

@@ -5,7 +5,7 @@
 //! Until then, and on a disk without a WWID, it insists on the cluster's log.
 
 use super::Disks;
-use super::driver::recognition::{DiskRecord, shows_a_copy};
+use super::driver::recognition::{DiskRecord, ProbeError};
 use super::slots::OpenSlot;
 use crate::base::Context;
 use quorum_arbiter::process::threads;
@@ -50,8 +50,8 @@ impl Disks {
     }
 
     /// Notes the lasting failure of a member's probe of its disk.
-    pub(crate) fn on_probe_failed(&self, cx: &Context, why: &str) {
-        if shows_a_copy(why) {
+    pub(crate) fn on_probe_failed(&self, cx: &Context, why: &ProbeError) {
+        if why.shows_a_copy {
             self.copies.set(&cx.seat.disk, true);
         }
     }

@@ -4,7 +4,7 @@
 //! device node would keep multipath from removing its map, and would miss new paths.
 
 use super::driver::open_disk;
-use super::{Finder, is_wwid};
+use super::{Finder, ProbeError, is_wwid};
 use quorum_arbiter::host::now;
 use quorum_arbiter::lun::TRANSFER_BYTES_MAX;
 use quorum_arbiter::process::threads;
@@ -47,7 +47,11 @@ struct OpenDisk {
 
 impl StandbySession {
     /// Checks that the disk responds, and returns its name on this host.
-    pub(crate) fn check(&mut self, finder: &Finder, place: &DiskPlace) -> Result<String, String> {
+    pub(crate) fn check(
+        &mut self,
+        finder: &Finder,
+        place: &DiskPlace,
+    ) -> Result<String, ProbeError> {
         if DiskName::parse(&place.name).is_some() {
             // Each hosted disk has a probe of its own.
             return Ok(place.name.clone());

@@ -12,7 +12,7 @@ use crate::base::node_faults::{NodeFault, Reporter};
 use crate::base::schedule::Wait;
 use crate::disks::hosting::votes::{rehearsed_disks, shared_set};
 use crate::disks::standby::StandbySession;
-use crate::disks::{Disks, name_in_set};
+use crate::disks::{Disks, ProbeError, name_in_set};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::arbitration::rehearsal::{Finding, INTERVAL, RETRY_INTERVAL, Rehearsal};
@@ -81,10 +81,10 @@ impl StandbyProbes {
             probe.start_if_due(cx, disks, &place, wait);
             wait.until(probe.failures.due_at());
             if probe.failures.is_reported(now()) {
-                let why = probe.error.clone();
                 if probe.failures.is_failing() {
-                    disks.on_probe_failed(cx, &why);
+                    disks.on_probe_failed(cx, &probe.error);
                 }
+                let why = probe.error.text.clone();
                 findings.gaps.insert(Gap::Disk(place.wwid.clone()), why);
             } else if let Some(doubt) = Doubt::of_member(&probe.rehearsal, now()) {
                 doubt.add_to(findings, &place.wwid);
@@ -119,7 +119,7 @@ impl StandbyProbes {
             // The probes of its host report a hosted disk that does not respond.
             if let Some(why) = error.filter(|_| DiskName::parse(&place.name).is_none()) {
                 probe.failures.confirm(now());
-                why.clone_into(&mut probe.error);
+                probe.error = why.clone().into();
             }
         }
     }
@@ -139,7 +139,7 @@ impl StandbyProbes {
 }
 
 /// The disk's name on this host, and the findings of a pass if one was due.
-type Probed = Result<(String, Option<Vec<Finding>>), String>;
+type Probed = Result<(String, Option<Vec<Finding>>), ProbeError>;
 
 /// The probe of one disk. It neither needs nor affects a reservation.
 struct DiskProbe {
@@ -153,7 +153,7 @@ struct DiskProbe {
     is_proven: bool,
     failures: FaultTimer,
     /// The first error of the last run of failed probes.
-    error: String,
+    error: ProbeError,
 }
 
 impl DiskProbe {
@@ -165,7 +165,7 @@ impl DiskProbe {
             rehearsal: Rehearsal::new(disks.seat.mode),
             is_proven: false,
             failures: FaultTimer::new(REPORT_FAILURE_AFTER),
-            error: String::new(),
+            error: ProbeError::default(),
         }
     }
 

@@ -38,23 +38,42 @@ pub fn is_wwid(recorded: &str) -> bool {
     !local.iter().any(|start| recorded.starts_with(start))
 }
 
-/// Checks that the disk holds this cluster's log. `is_in_use` says that the cluster has an owner,
-/// whose reservation the disk must then have.
-pub(crate) fn check_by_log(seat: &Seat, timeout: Duration, is_in_use: bool) -> Result<(), String> {
+/// Why a member cannot use its quorum disk.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ProbeError {
+    pub(crate) text: String,
+    /// Whether the disk has the cluster's log without the owner's reservation, as a copy does.
+    pub(crate) shows_a_copy: bool,
+}
+
+impl From<String> for ProbeError {
+    fn from(text: String) -> Self {
+        Self {
+            text,
+            shows_a_copy: false,
+        }
+    }
+}
+
+/// Opens the disk, and checks that it holds this cluster's log.
+pub(crate) fn open_by_log(seat: &Seat, timeout: Duration) -> Result<Disk, String> {
     let name = &seat.disk;
     let mut disk =
         open_disk(seat, Purpose::Verb, timeout).map_err(|why| format!("{name}: {why}"))?;
     let lun = log_region(seat, &mut disk, timeout).map_err(|why| format!("{name}: {why}"))?;
     check_log_name(name, &lun, &seat.log_name(), seat.mode)?;
-    if is_in_use && is_unreserved(&mut disk)? {
-        return Err(copy(name, UNRESERVED));
-    }
-    Ok(())
+    Ok(disk)
 }
 
-/// Returns whether this error of [`check_by_log`] shows that the disk is a copy.
-pub(crate) fn shows_a_copy(why: &str) -> bool {
-    why.contains(UNRESERVED)
+/// Checks that the disk holds this cluster's log, and the reservation of the cluster's owner.
+pub(crate) fn check_in_use(seat: &Seat, timeout: Duration) -> Result<(), ProbeError> {
+    if is_unreserved(&mut open_by_log(seat, timeout)?)? {
+        return Err(ProbeError {
+            text: copy(&seat.disk, UNRESERVED),
+            shows_a_copy: true,
+        });
+    }
+    Ok(())
 }
 
 impl DiskRecord {

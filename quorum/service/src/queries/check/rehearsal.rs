@@ -130,6 +130,7 @@ impl Job {
             let (began, mut rehearsal) = (now(), Rehearsal::new(Mode::Persistent));
             let pass = session
                 .check(finder, place)
+                .map_err(|why| why.text)
                 .and_then(|name| session.rehearse((finder, place), &name, rehearsal.stand_ins()));
             let pass = match pass {
                 Ok(pass) => pass,
