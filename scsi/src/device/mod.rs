@@ -7,6 +7,7 @@
 //! [`trace`] reports commands to a listener, and `bounded` enforces the caller's timeout on a
 //! device that blocks.
 
+pub mod attentions;
 #[cfg(feature = "bounded")]
 pub mod bounded;
 pub mod fault;
@@ -15,7 +16,7 @@ pub mod schedule;
 pub(crate) mod scripted;
 pub mod trace;
 
-use crate::reservation::{ResetScope, Unsent};
+use crate::reservation::{Attention, ResetScope, Unsent};
 use crate::wire::cdb::Cdb;
 use crate::wire::sense::Sense;
 use crate::wire::status::Status;
@@ -34,6 +35,17 @@ pub enum Data<'a> {
     Out(&'a [u8]),
 }
 
+impl Data<'_> {
+    /// Lends the buffer to one try of a command.
+    pub const fn reborrow(&mut self) -> Data<'_> {
+        match self {
+            Self::None => Data::None,
+            Self::In(buffer) => Data::In(buffer),
+            Self::Out(bytes) => Data::Out(bytes),
+        }
+    }
+}
+
 /// A command that completed with a status.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[must_use = "the command may have failed; check `status`"]
@@ -44,6 +56,14 @@ pub struct Completion {
     pub sense: Option<Sense>,
     /// The number of bytes transferred, which never exceeds the buffer's length.
     pub transferred: usize,
+}
+
+impl Completion {
+    /// Returns the unit attention that the disk has reported instead of executing the command.
+    #[must_use]
+    pub fn attention(&self) -> Option<Attention> {
+        self.sense?.attention()
+    }
 }
 
 /// Why a command returned no status.

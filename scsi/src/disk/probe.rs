@@ -10,6 +10,7 @@
 
 use super::attempt::{Attempt, Progress};
 use super::{OpenError, Options};
+use crate::device::attentions::drain_command;
 use crate::device::{Data, Device, DeviceError};
 use crate::iscsi::initiator::{Url, portal_probes};
 use crate::linux::{Roots, path_states};
@@ -22,8 +23,6 @@ use std::time::{Duration, Instant};
 
 /// Length of the mandatory part of the standard INQUIRY data.
 const INQUIRY_BYTES: u16 = 36;
-/// Maximum number of unit attentions that one probe clears.
-const ATTENTIONS_MAX: usize = 8;
 
 /// The state of one path.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -196,18 +195,15 @@ fn probe(
     if !asks_port {
         return Ok(None);
     }
-    for _ in 0..ATTENTIONS_MAX {
-        let done = device.execute(&Command::TestUnitReady.cdb(), Data::None, bound)?;
-        let Some(sense) = done.sense else {
-            return Ok((done.status == Status::GOOD).then_some(PathState::Active));
-        };
-        return Ok(Some(match (sense.key, sense.asc, sense.ascq) {
-            (key::UNIT_ATTENTION, ..) => continue,
-            (key::NOT_READY, 0x04, 0x0a) => PathState::Transitioning,
-            (key::NOT_READY, 0x04, 0x0b) => PathState::Standby,
-            (key::NOT_READY, 0x04, 0x0c) => PathState::Unavailable,
-            _ => PathState::Lost(sense.describe()),
-        }));
-    }
-    Ok(None)
+    let done = drain_command(|| device.execute(&Command::TestUnitReady.cdb(), Data::None, bound))?;
+    let Some(sense) = done.sense else {
+        return Ok((done.status == Status::GOOD).then_some(PathState::Active));
+    };
+    Ok(Some(match (sense.key, sense.asc, sense.ascq) {
+        (key::UNIT_ATTENTION, ..) => return Ok(None),
+        (key::NOT_READY, 0x04, 0x0a) => PathState::Transitioning,
+        (key::NOT_READY, 0x04, 0x0b) => PathState::Standby,
+        (key::NOT_READY, 0x04, 0x0c) => PathState::Unavailable,
+        _ => PathState::Lost(sense.describe()),
+    }))
 }

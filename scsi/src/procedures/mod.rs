@@ -10,4 +10,6 @@ mod sending;
 pub mod transient;
 pub mod write_probe;
 
-pub use sending::{is_path_failure, is_rejected_request, read_capabilities, read_state, send};
+pub use sending::{
+    Permit, is_path_failure, is_rejected_request, read_capabilities, read_state, send,
+};

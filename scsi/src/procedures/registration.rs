@@ -5,7 +5,9 @@
 
 use super::fence::{FenceError, Fenced, Fencing, reset_unit};
 use super::own::{self, Attribution};
-use super::sending::{Route, is_path_failure, is_rejected_request, read_capabilities, send};
+use super::sending::{
+    Permit, Route, is_path_failure, is_rejected_request, read_capabilities, send, send_if,
+};
 use super::write_probe::{SessionMatch, match_session};
 use crate::disk::Path;
 use crate::reservation::{
@@ -44,6 +46,31 @@ pub struct FailedPath {
     pub verb: Verb,
     /// How it failed.
     pub answer: Answer,
+}
+
+/// Sends each of `attempts` on `path`, until one meets no reservation conflict. A REGISTER
+/// conflicts unless it names the key that the path has, which many disks do not report.
+///
+/// # Errors
+/// The last attempt, if none has succeeded.
+pub fn register_path(
+    path: &mut Path,
+    is_only_path: bool,
+    attempts: &[Verb],
+    timeout: Duration,
+    permit: Permit<'_>,
+) -> Result<(), Box<FailedPath>> {
+    for (tried, verb) in (1..).zip(attempts) {
+        let answer = send_if(path, is_only_path, verb, timeout, permit);
+        if matches!(answer, Answer::Done(_)) {
+            break;
+        }
+        if !matches!(answer, Answer::Conflict { .. }) || tried == attempts.len() {
+            let (path, verb) = (path.name.clone(), verb.clone());
+            return Err(Box::new(FailedPath { path, verb, answer }));
+        }
+    }
+    Ok(())
 }
 
 impl Host<'_> {
@@ -108,18 +135,17 @@ impl Host<'_> {
             todo.push((index, self.attempts(&state, &entries, existing, &options)));
         }
         let mut failed = Vec::new();
-        for (index, [mut verb, after_conflict]) in todo {
-            let mut answer = send(self.paths, index, &verb, self.timeout);
-            if matches!(answer, Answer::Conflict { .. }) {
-                verb = after_conflict;
-                answer = send(self.paths, index, &verb, self.timeout);
+        let is_only_path = self.paths.len() == 1;
+        for (index, attempts) in todo {
+            let path = &mut self.paths[index];
+            let Err(one) = register_path(path, is_only_path, &attempts, self.timeout, &|| Ok(()))
+            else {
+                continue;
+            };
+            if !is_path_failure(&one.answer) || failed.len() + 1 == self.paths.len() {
+                return Err(DiskError::command(one.verb, one.answer));
             }
-            let path = self.paths[index].name.clone();
-            if is_path_failure(&answer) && failed.len() + 1 < self.paths.len() {
-                failed.push(FailedPath { path, verb, answer });
-            } else if !matches!(answer, Answer::Done(_)) {
-                return Err(DiskError::command(verb, answer));
-            }
+            failed.push(*one);
         }
         Ok(failed)
     }

@@ -2,9 +2,9 @@
 
 use super::busy;
 use super::transient::sense_of;
+use crate::device::attentions;
 use crate::disk::Path;
 use crate::reservation::{Answer, Capabilities, PersistentState, Reply, Unsent, Verb};
-use crate::reservations::over_device::ATTENTIONS_MAX;
 use crate::wire::sense::key;
 use std::time::Duration;
 
@@ -48,16 +48,27 @@ pub fn read_capabilities(paths: &mut [Path], timeout: Duration) -> Result<Capabi
 /// Sends an operation on the path at `index`, and repeats it after a unit attention, which means
 /// that it was not executed.
 pub fn send(paths: &mut [Path], index: usize, verb: &Verb, timeout: Duration) -> Answer {
-    let (is_only_path, path) = (paths.len() == 1, &mut paths[index].reservations);
-    let mut perform = || busy::perform(path, verb, timeout, is_only_path, || true).answer;
-    let mut answer = perform();
-    for _ in 0..ATTENTIONS_MAX {
-        if !matches!(answer, Answer::Attention(_)) {
-            break;
-        }
-        answer = perform();
-    }
-    answer
+    let is_only_path = paths.len() == 1;
+    send_if(&mut paths[index], is_only_path, verb, timeout, &|| Ok(()))
+}
+
+/// Is asked immediately before each try of a command, and says why that must not be sent.
+pub type Permit<'a> = &'a dyn Fn() -> Result<(), Unsent>;
+
+/// Like [`send`], but only for as long as `permit` agrees.
+pub(super) fn send_if(
+    path: &mut Path,
+    is_only_path: bool,
+    verb: &Verb,
+    timeout: Duration,
+    permit: Permit<'_>,
+) -> Answer {
+    let path = &mut path.reservations;
+    let perform = || match permit() {
+        Ok(()) => busy::perform(path, verb, timeout, is_only_path, || permit().is_ok()).answer,
+        Err(why) => Answer::NotSent(why),
+    };
+    attentions::drain(perform, |answer| matches!(answer, Answer::Attention(_)))
 }
 
 /// A disk's paths, of which one is used until an operation fails on it.

@@ -6,10 +6,10 @@
 
 use super::transient::Transient;
 use super::{busy, own};
+use crate::device::attentions::drain;
 use crate::device::{Completion, Data};
 use crate::disk::{AccessMethod, Path};
 use crate::reservation::{Attention, PersistentState, Registration};
-use crate::reservations::over_device::ATTENTIONS_MAX;
 use crate::wire::cdb::{Access, BlockRange, Command};
 use crate::wire::status::Status;
 use std::time::Duration;
@@ -87,20 +87,22 @@ fn probe(
     let device = path.device.as_mut().filter(|_| speaks_scsi)?;
     let (range, access) = (BlockRange::new(0, 0), Access::default());
     let cdb = Command::Write { range, access }.cdb();
-    for _ in 0..ATTENTIONS_MAX {
-        let send = |left| device.execute(&cdb, Data::None, left).ok();
-        let was_busy = |done: &Option<Completion>| {
-            let why = done
-                .as_ref()
-                .and_then(|done| Transient::of_completion(done, true));
-            why.is_some_and(|why| why.is_awaited(is_only_path))
-        };
-        let done = busy::repeat(timeout.min(TIMEOUT_MAX), send, was_busy, || true)?;
-        match done.status {
-            Status::GOOD => return Some(true),
-            Status::RESERVATION_CONFLICT => return Some(false),
-            _ => attentions.push(done.sense?.attention()?),
-        }
+    let mut send = |left| device.execute(&cdb, Data::None, left).ok();
+    let was_busy = |done: &Option<Completion>| {
+        let why = done
+            .as_ref()
+            .and_then(|done| Transient::of_completion(done, true));
+        why.is_some_and(|why| why.is_awaited(is_only_path))
+    };
+    let is_attention = |done: &Option<Completion>| {
+        let attention = done.as_ref().and_then(Completion::attention);
+        attentions.extend(attention);
+        attention.is_some()
+    };
+    let send = || busy::repeat(timeout.min(TIMEOUT_MAX), &mut send, was_busy, || true);
+    match drain(send, is_attention)?.status {
+        Status::GOOD => Some(true),
+        Status::RESERVATION_CONFLICT => Some(false),
+        _ => None,
     }
-    None
 }

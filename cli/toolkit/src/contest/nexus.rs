@@ -6,6 +6,7 @@
 
 use qlog::Root;
 use quorum_arbiter::lun::Lun;
+use scsi::device::attentions::drain_command;
 use scsi::device::{Completion, Data, Device, DeviceError};
 use scsi::disk::{Options, Purpose};
 use scsi::reservation::{Answer, PersistentState, Reply, Verb};
@@ -17,10 +18,6 @@ use std::time::Duration;
 
 /// Timeout for one command.
 const TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Maximum attempts per command. Each attempt may return a unit attention, and no nexus has more
-/// than this many attentions pending.
-const UNIT_ATTENTION_TRIES_MAX: usize = 8;
 
 /// A block in the area that a quorum log leaves free (qlog/FORMAT.md, "scratch").
 const SCRATCH_LBA: u64 = 64;
@@ -116,13 +113,10 @@ impl Nexus {
         mut send: impl FnMut(&mut dyn Device, &Cdb) -> Result<Completion, DeviceError>,
     ) -> io::Result<Status> {
         let cdb = command.cdb();
-        for _ in 0..UNIT_ATTENTION_TRIES_MAX {
-            let completion = send(&mut *self.device, &cdb).map_err(io::Error::other)?;
-            let attention = completion.sense.is_some_and(|sense| sense.key == 0x6);
-            if !attention {
-                return Ok(completion.status);
-            }
+        let done = drain_command(|| send(&mut *self.device, &cdb)).map_err(io::Error::other)?;
+        if done.attention().is_some() {
+            return Err(io::Error::other("the disk keeps reporting unit attentions"));
         }
-        Err(io::Error::other("the disk keeps reporting unit attentions"))
+        Ok(done.status)
     }
 }

@@ -1,5 +1,6 @@
 //! Sends single block commands on borrowed paths, which a log or an arbiter can use afterwards.
 
+use scsi::device::attentions::drain_command;
 use scsi::device::{Completion, Data, Device};
 use scsi::disk::Path;
 use scsi::wire::capacity::{ALLOCATION_LENGTH_16, Capacity10, Capacity16};
@@ -8,8 +9,6 @@ use scsi::wire::sense::key;
 use scsi::wire::status::Status;
 use std::time::{Duration, Instant};
 
-/// Maximum number of unit attentions before a reply, which is about as many as a target queues.
-pub(crate) const ATTENTIONS_MAX: usize = 8;
 /// The additional sense code of every reset, power-on and nexus loss.
 const RESET_OCCURRED: u8 = 0x29;
 /// Maximum size of one read, and so of a block, in bytes. Every adapter supports it.
@@ -156,26 +155,19 @@ pub(crate) fn send_to_device(
     saw_reset: &mut bool,
 ) -> Result<Completion, CommandError> {
     let began = Instant::now();
-    for _ in 0..ATTENTIONS_MAX {
-        let data = match data {
-            Data::None => Data::None,
-            Data::In(buffer) => Data::In(buffer),
-            Data::Out(bytes) => Data::Out(bytes),
-        };
+    let send = || {
         let left = timeout.saturating_sub(began.elapsed());
-        let done = device
-            .execute(&command.cdb(), data, left)
-            .map_err(|why| failed(command, &why))?;
-        match done.sense.as_ref().map(|sense| (sense.key, sense.asc)) {
-            _ if done.status == Status::RESERVATION_CONFLICT => {
-                return Err(CommandError::Conflict);
-            }
-            Some((key::UNIT_ATTENTION, code)) => *saw_reset |= code == RESET_OCCURRED,
-            Some((key::NOT_READY, _)) => return Err(unexpected(command, &done)),
-            Some(_) | None => return Ok(done),
-        }
+        let done = device.execute(&command.cdb(), data.reborrow(), left)?;
+        *saw_reset |= done.attention().is_some_and(|it| it.asc == RESET_OCCURRED);
+        Ok(done)
+    };
+    let done = drain_command(send).map_err(|why| failed(command, &why))?;
+    match done.sense.map(|sense| sense.key) {
+        _ if done.status == Status::RESERVATION_CONFLICT => Err(CommandError::Conflict),
+        Some(key::UNIT_ATTENTION) => Err(failed(command, &"too many unit attentions")),
+        Some(key::NOT_READY) => Err(unexpected(command, &done)),
+        Some(_) | None => Ok(done),
     }
-    Err(failed(command, &"too many unit attentions"))
 }
 
 fn failed(command: &Command, why: &dyn std::fmt::Display) -> CommandError {

@@ -52,6 +52,7 @@ use failure::{Cause, Failure};
 use pace::TransferSizer;
 use paths::LunPaths;
 use quorum_protocol::arbitration::PathId;
+use scsi::device::attentions::ATTENTIONS_MAX;
 use scsi::device::{Companion, Data, Device};
 use scsi::disk::{AccessMethod, Disk, adapter_transfer_bytes};
 use scsi::wire::capacity::{ALLOCATION_LENGTH_16, Capacity16};
@@ -84,10 +85,6 @@ const CAPACITY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum timeout of the first capacity query on each of several paths.
 const CAPACITY_FIRST_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// Maximum number of unit attentions before a reply: one for each kind of reset, and for a
-/// reservation change.
-const ATTENTIONS_MAX: usize = 8;
 
 /// Required alignment, in bytes, when only part of a logical unit is used. A log's writes have at
 /// least this size, and they must be aligned on the medium too.

@@ -5,9 +5,10 @@
 //! data is no such response, because Hyper-V's driver also reports some failures that way.
 
 use super::failure::{Cause, Failure};
-use super::{ATTENTIONS_MAX, READ_CAPACITY, attention, lock};
+use super::{READ_CAPACITY, attention, lock};
 use crate::arbiter::LogPaths;
 use quorum_protocol::arbitration::{PathId, PathReport};
+use scsi::device::attentions::{ATTENTIONS_MAX, drain};
 use scsi::device::{Companion, Completion, Data, Device, DeviceError, ResetError};
 use scsi::procedures::busy;
 use scsi::procedures::transient::Transient;
@@ -136,18 +137,17 @@ impl LunPath {
         reply: &mut [u8],
         timeout: Duration,
     ) -> Result<usize, Failure> {
-        let mut tries = ATTENTIONS_MAX;
-        loop {
+        let send = || {
             let data = if reply.is_empty() {
                 Data::None
             } else {
                 Data::In(reply)
             };
-            match self.send(command.name(), &command.cdb(), data, timeout) {
-                Err(failure) if failure.cause == Cause::Attention && tries > 1 => tries -= 1,
-                sent => return sent,
-            }
-        }
+            self.send(command.name(), &command.cdb(), data, timeout)
+        };
+        drain(send, |sent| {
+            sent.as_ref().is_err_and(|it| it.cause == Cause::Attention)
+        })
     }
 
     pub(super) fn record_ready(&self) {
@@ -269,14 +269,7 @@ impl IdlePath<'_> {
     ) -> Result<usize, Failure> {
         let is_write = matches!(data, Data::Out(_));
         let is_only_path = !is_read || !lock(&self.path.state).has_alternative;
-        let send = |left| {
-            let data = match &mut data {
-                Data::None => Data::None,
-                Data::In(buffer) => Data::In(buffer),
-                Data::Out(bytes) => Data::Out(bytes),
-            };
-            self.device.execute(cdb, data, left)
-        };
+        let send = |left| self.device.execute(cdb, data.reborrow(), left);
         let attentions = Cell::new(0);
         let is_awaited = |done: &Completion| {
             if attention::is_harmless(done) {

@@ -11,8 +11,9 @@
 //! | any other | none: QEMU treats a VERIFY that fails as a failed write, and may pause its guest |
 
 use super::stand_ins::PathPass;
-use crate::disk::block_commands::{ATTENTIONS_MAX, BlockCommands, Geometry};
+use crate::disk::block_commands::{BlockCommands, Geometry};
 use quorum_protocol::arbitration::rehearsal::{Cause, Outcome, Reason, TRANSFER_BYTES_MIN};
+use scsi::device::attentions::drain_command;
 use scsi::device::{Completion, Data, DeviceError};
 use scsi::disk::AccessMethod;
 use scsi::procedures::fence::is_lio;
@@ -22,7 +23,6 @@ use scsi::reservation::Unsent;
 use scsi::wire::cdb::{Access, BlockRange, Cdb, Command, ModePages};
 use scsi::wire::sense::key;
 use scsi::wire::status::Status;
-use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 /// The factor between the lengths of two consecutive transfers.
@@ -207,26 +207,21 @@ impl PathPass<'_> {
         let Some(device) = &mut self.path.device else {
             return Err(DeviceError::NotSent(Unsent::NoPath(NO_DEVICE.to_owned())));
         };
-        let send = |left| {
-            let data = match &mut data {
-                Data::None => Data::None,
-                Data::In(buffer) => Data::In(buffer),
-                Data::Out(bytes) => Data::Out(bytes),
-            };
+        let mut took = Duration::ZERO;
+        let mut send = |left| {
             let began = Instant::now();
-            let done = device.execute(cdb, data, left)?;
-            Ok((done, began.elapsed()))
+            let sent = device.execute(cdb, data.reborrow(), left);
+            took = began.elapsed();
+            sent
         };
-        let attentions = Cell::new(0);
-        let is_repeated = |sent: &Result<(Completion, Duration), DeviceError>| {
-            let Ok((done, _)) = sent else {
-                return false;
-            };
-            let is_attention = done.sense.is_some_and(|it| it.key == key::UNIT_ATTENTION);
-            is_attention && attentions.replace(attentions.get() + 1) < ATTENTIONS_MAX
-                || Transient::of_completion(done, true) == Some(Transient::Busy)
+        let is_busy = |sent: &Result<Completion, DeviceError>| {
+            let why = sent
+                .as_ref()
+                .map(|done| Transient::of_completion(done, true));
+            matches!(why, Ok(Some(Transient::Busy)))
         };
-        busy::repeat(patience, send, is_repeated, || true)
+        let done = drain_command(|| busy::repeat(patience, &mut send, is_busy, || true))?;
+        Ok((done, took))
     }
 }
 

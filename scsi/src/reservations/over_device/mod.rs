@@ -26,6 +26,7 @@ mod tests;
 pub use answer::hint;
 
 use super::Reservations;
+use crate::device::attentions::ATTENTIONS_MAX;
 use crate::device::{Completion, Data, Device};
 use crate::reservation::{
     Answer, Attention, Capabilities, Exchange, Refusal, Reply, ResetScope, Support, Verb,
@@ -33,10 +34,6 @@ use crate::reservation::{
 use crate::wire::cdb::Command;
 use answer::{answer_of, reset_answer};
 use std::time::Duration;
-
-/// Maximum number of unit attentions that one read drains. A nexus queues one attention per kind of
-/// event, and there are few kinds.
-pub const ATTENTIONS_MAX: usize = 8;
 
 /// Which CDB length the disk supports for SPC-2 RESERVE and RELEASE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

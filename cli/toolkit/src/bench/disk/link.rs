@@ -3,7 +3,7 @@
 use super::progress::Silence;
 use crate::common::clock;
 use crate::disk::session::Session;
-use scsi::device::{Completion, Data, DeviceError};
+use scsi::device::{Completion, Data, DeviceError, attentions};
 use scsi::procedures::is_path_failure;
 use scsi::procedures::transient::{Transient, outcome_of};
 use scsi::reservation::{Answer, PersistentState, Refusal, Reply, Unsent, Verb};
@@ -24,9 +24,6 @@ pub(super) const ROUND_TRIPS_MAX: u32 = 3;
 
 /// Number of commands that find the disk's usual round trip.
 const WARM_UP_COMMANDS: usize = 3;
-
-/// Maximum number of attempts for a command that keeps getting unit attentions.
-const UNIT_ATTENTION_TRIES_MAX: usize = 8;
 
 /// The block sizes that a disk may credibly report.
 const BLOCK_BYTES: RangeInclusive<u32> = 512..=64 << 10;
@@ -133,12 +130,7 @@ impl Link {
             let Some(device) = &mut link.session.disk.paths[0].device else {
                 return Some(Err(Trouble::Refused("the path cannot send it".to_owned())));
             };
-            let data = match &mut data {
-                Data::None => Data::None,
-                Data::In(buffer) => Data::In(buffer),
-                Data::Out(bytes) => Data::Out(bytes),
-            };
-            classify_completion(device.execute(&command.cdb(), data, timeout))
+            classify_completion(device.execute(&command.cdb(), data.reborrow(), timeout))
         })
     }
 
@@ -166,7 +158,7 @@ impl Link {
     ) -> Result<T, Trouble> {
         let sent = clock::since_boot();
         self.silence.since().get_or_insert(sent);
-        let result = (0..UNIT_ATTENTION_TRIES_MAX).find_map(|_| send(self));
+        let result = attentions::drain(|| send(self), Option::is_none);
         if matches!(result, Some(Ok(_) | Err(Trouble::Refused(_)))) {
             *self.silence.since() = None;
         }

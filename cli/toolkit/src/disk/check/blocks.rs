@@ -171,14 +171,7 @@ fn execute(
         return IoOutcome::Failed("this transport does not support block I/O".to_owned());
     };
     let is_read = matches!(data, Data::In(_));
-    let send = |left| {
-        let data = match &mut data {
-            Data::None => Data::None,
-            Data::In(buffer) => Data::In(buffer),
-            Data::Out(bytes) => Data::Out(bytes),
-        };
-        device.execute(&command.cdb(), data, left)
-    };
+    let send = |left| device.execute(&command.cdb(), data.reborrow(), left);
     let was_busy = |result: &Result<Completion, _>| {
         (result.as_ref()).is_ok_and(|done| Transient::of_completion(done, is_read).is_some())
     };

@@ -27,9 +27,9 @@ use super::key::{Assignment, Relation};
 use super::opened::{OpenDisk, cannot_fence_error, describe_answer};
 use quorum_host::stack::Block;
 use scsi::disk::{Path, UsageKind, foreign_paths, has_name};
-use scsi::procedures::admission::{Defect, UntestedPath};
+use scsi::procedures::admission::{self, Defect, UntestedPath};
 use scsi::procedures::fence::{FenceError, Fencing, reset_unit};
-use scsi::procedures::{admission, busy};
+use scsi::procedures::registration::register_path;
 use scsi::reservation::{
     Answer, Key, PersistentState, RegisterOptions, Reservation, ReservationType, Support, Unsent,
     Verb,
@@ -42,10 +42,6 @@ const RESERVATION_TYPE: ReservationType = ReservationType::WriteExclusiveRegistr
 /// Maximum number of steps for taking the disk. Each step reads the reservation state and makes one
 /// change. A disk with more stale keys than this has a different problem.
 const STEPS_MAX: u32 = 64;
-
-/// Maximum number of attempts for a REGISTER that keeps failing with unit attentions. A nexus
-/// queues only a few of them.
-const ATTENTIONS_MAX: u32 = 8;
 
 /// The fence that reserves one disk for one assignment.
 pub(super) struct Fence {
@@ -379,22 +375,20 @@ impl Fence {
                 .map(Some),
         );
         guesses.dedup();
-        let (mut failed, mut skipped) = (Vec::new(), Vec::new());
-        let is_only_path = opened.disk.paths.len() == 1;
-        for path in &mut opened.disk.paths {
-            let answer = self.register_path(path, is_only_path, &guesses, aptpl);
-            if !matches!(answer, Answer::Done(_)) {
-                failed.push(format!("{}: {}", path.name, describe_answer(&answer)));
+        let (paths, mut skipped) = (&mut opened.disk.paths, Vec::new());
+        let is_only_path = paths.len() == 1;
+        for path in paths.iter_mut() {
+            if let Err(answer) = self.register_path(path, is_only_path, &guesses, aptpl) {
                 let name = path.name.clone();
                 skipped.push(UntestedPath { name, answer });
             }
         }
-        if failed.len() == opened.disk.paths.len() {
-            return Err(Trouble(format!(
-                "cannot reserve {}: {}",
-                self.disk,
-                failed.join("; ")
-            )));
+        let describe =
+            |one: &UntestedPath| format!("{}: {}", one.name, describe_answer(&one.answer));
+        let failed = Vec::from_iter(skipped.iter().map(describe));
+        if failed.len() == paths.len() {
+            let why = failed.join("; ");
+            return Err(Trouble(format!("cannot reserve {}: {why}", self.disk)));
         }
         for path in failed {
             report(&format!("skipping disk path {path}"));
@@ -402,39 +396,26 @@ impl Fence {
         Ok(skipped)
     }
 
+    /// Replaces the first of `guesses` that the path has, for as long as this node has a lease.
     fn register_path(
         &self,
         path: &mut Path,
         is_only_path: bool,
         guesses: &[Option<Key>],
         aptpl: bool,
-    ) -> Answer {
-        let mut answer = Answer::Conflict { holder: None };
-        for existing in guesses {
-            let verb = Verb::Register {
-                existing: *existing,
-                new: Some(self.assignment.key()),
-                options: RegisterOptions {
-                    aptpl,
-                    ..RegisterOptions::default()
-                },
-            };
-            for _ in 0..ATTENTIONS_MAX {
-                if !(self.permit)() {
-                    let why = "this node has no lease for the group".to_owned();
-                    return Answer::NotSent(Unsent::NotPermitted(why));
-                }
-                let (path, permit) = (&mut path.reservations, &*self.permit);
-                answer = busy::perform(path, &verb, self.timeout, is_only_path, permit).answer;
-                if !matches!(answer, Answer::Attention(_)) {
-                    break;
-                }
-            }
-            if !matches!(answer, Answer::Conflict { .. }) {
-                break;
-            }
-        }
-        answer
+    ) -> Result<(), Answer> {
+        let attempts = Vec::from_iter(guesses.iter().map(|&existing| Verb::Register {
+            existing,
+            new: Some(self.assignment.key()),
+            options: RegisterOptions {
+                aptpl,
+                ..RegisterOptions::default()
+            },
+        }));
+        let no_lease = || Unsent::NotPermitted("this node has no lease for the group".to_owned());
+        let permit = || (self.permit)().then_some(()).ok_or_else(no_lease);
+        register_path(path, is_only_path, &attempts, self.timeout, &permit)
+            .map_err(|one| one.answer)
     }
 }
 

@@ -107,9 +107,8 @@ impl Fence {
             {
                 continue;
             }
-            let answer = self.register_again(path, aptpl);
             has_sent = true;
-            if !matches!(answer, Answer::Done(_)) {
+            if let Err(answer) = self.register_again(path, aptpl) {
                 let is_standby = matches!(
                     &answer,
                     Answer::Refused(Refusal::Sense(sense)) if sense.is(PORT_IN_STANDBY)
@@ -125,18 +124,15 @@ impl Fence {
     }
 
     /// Registers our key on a path that may have it already, in which case nothing changes.
-    fn register_again(&self, path: &mut Path, aptpl: bool) -> Answer {
+    fn register_again(&self, path: &mut Path, aptpl: bool) -> Result<(), Answer> {
         let key = self.assignment.key();
         // Read first, so that no REGISTER is queued on a dead path and takes effect later.
-        match read_state(std::slice::from_mut(path), self.timeout.min(PATH_TIMEOUT)) {
-            Ok(state) if state.is_held_by(key) => {
-                self.register_path(path, false, &[Some(key), None], aptpl)
-            }
-            Ok(state) => Answer::Conflict {
-                holder: state.reservation,
-            },
-            Err(answer) => answer,
+        let state = read_state(std::slice::from_mut(path), self.timeout.min(PATH_TIMEOUT))?;
+        if !state.is_held_by(key) {
+            let holder = state.reservation;
+            return Err(Answer::Conflict { holder });
         }
+        self.register_path(path, false, &[Some(key), None], aptpl)
     }
 }
 
