@@ -17,6 +17,13 @@ impl Board<'_> {
         (valid && order.to != self.seen.owner).then_some(order.to.as_str())
     }
 
+    /// Returns whether a pending hand-over waits until the group has no node.
+    pub(super) fn moves_with_disk(&self, group: &Group) -> bool {
+        group.is_on_quorum_disk()
+            && self.hand_over_target().is_some()
+            && self.node_with_files(group).is_none()
+    }
+
     /// Returns the target of a pending hand-over once no group on the disk is running.
     pub(super) fn ready_hand_over_target(&self) -> Option<&str> {
         let busy = self

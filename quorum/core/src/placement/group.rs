@@ -133,6 +133,7 @@ impl<'a> Board<'a> {
         if !self.should_run(group)
             || self.views.stays_failed(group)
             || self.migration_blocks_roll(group)
+            || self.moves_with_disk(group)
         {
             return self.unassign(group, present);
         }
@@ -177,8 +178,7 @@ impl<'a> Board<'a> {
             return Some(order);
         }
         let stays = self.node_with_files(group);
-        let disk_moves =
-            group.is_on_quorum_disk() && self.hand_over_target().is_some() && stays.is_none();
+        let disk_moves = self.moves_with_disk(group);
         let is_barred = self.waits_for_foreign_guest(group).is_some();
         let stays_failed = self.views.stays_failed(group) && group.target.is_none();
         if !self.should_run(group) || disk_moves || is_barred || stays_failed {
