@@ -69,6 +69,10 @@ impl Persistent {
             self.phase = Phase::Resting { until };
             return;
         }
+        // Only the holder's nexus continues the reservation, and it may be on any path.
+        if self.inherits_reservation() {
+            self.paths.forget_common_failure();
+        }
         if !self.rest_if_crowded(state) {
             self.register(None);
         }

@@ -36,6 +36,8 @@ type PossibleKey = Option<Key>;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Paths {
     list: Vec<Path>,
+    /// Whether each of several paths has lost a command in this challenge.
+    have_all_failed: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -75,6 +77,7 @@ impl Paths {
     pub(super) fn new(count: u16) -> Self {
         Self {
             list: vec![Path::new(); usize::from(count)],
+            have_all_failed: false,
         }
     }
 
@@ -96,6 +99,7 @@ impl Paths {
 
     /// Makes failed paths eligible again for a new challenge.
     pub(super) fn clear_failures(&mut self) {
+        self.have_all_failed = false;
         for path in &mut self.list {
             path.failed = false;
             path.avoided = false;
@@ -153,6 +157,14 @@ impl Paths {
             for (number, path) in (0..).zip(&mut self.list) {
                 path.avoided = PathId(number) == lost;
             }
+            self.have_all_failed = self.list.len() > 1;
+        }
+    }
+
+    /// Trusts every path again if all of them have lost a command, because the disk has paused.
+    pub(super) fn forget_common_failure(&mut self) {
+        if std::mem::take(&mut self.have_all_failed) {
+            self.list.iter_mut().for_each(|path| path.avoided = false);
         }
     }
 
