@@ -224,6 +224,7 @@ fn apply_report(group: &mut ObservedGroup, node: &str, report: &GroupReport, onl
         GroupStage::Online if group.online <= Some(report.assignment) => {
             group.online = Some(report.assignment);
             group.online_for = online_for;
+            group.failed_resources = report.failed_resources().cloned().collect();
         }
         GroupStage::Stopped => {
             group.stopped = group.stopped.max(Some(report.assignment));

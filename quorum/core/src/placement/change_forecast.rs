@@ -2,7 +2,8 @@
 //!
 //! The planner's forecast says where groups would run. If a group keeps its assignment, its node's
 //! rules decide which resources restart: those whose type or parameters change, and everything that
-//! depends on them. Every start is assumed to succeed.
+//! depends on them. A failed resource starts if the change mends it. Every start is assumed to
+//! succeed.
 
 use super::agenda::Scope;
 use super::forecast::{WhatIf, simulate};
@@ -78,7 +79,10 @@ impl Facts {
         for old in others.filter(|group| !moved.contains(&group.name)) {
             let (new, is_changed) = (after.groups.get(&old.name), changed.contains(&old.name));
             if old.node().is_some_and(|node| self.is_member(node)) {
-                transitions.extend(transitions_in_place(old, new, is_changed));
+                let report = self.groups.get(&old.name);
+                let failed =
+                    |name: &str| report.is_some_and(|one| one.failed_resources.contains(name));
+                transitions.extend(transitions_in_place(old, new, is_changed, failed));
             }
         }
         transitions.sort_by(|one, other| one.group.cmp(&other.group));
@@ -96,22 +100,31 @@ impl Facts {
         }
     }
 
-    /// Forgets each failure that the change makes its node forget: the node tries a resource again
-    /// that was changed or cleared, and a removed or stopped one no longer counts.
+    /// Forgets each failure that the change makes its node forget.
     pub(super) fn forget_mended_failures(&mut self, before: &Views, after: &Views) {
         for (group, report) in &mut self.groups {
             let failed = report.failed.as_ref().and_then(|one| one.resource.as_ref());
-            let Some(failed) = failed else { continue };
-            let definition = |views: &Views| {
-                let one = views.groups.get(group)?.resources.get(failed)?;
-                let parameters = one.effective_parameters();
-                Some((one.kind.clone(), parameters, one.cleared, one.wanted))
-            };
-            if definition(before) != definition(after) {
+            let groups = [before, after].map(|views| views.groups.get(group));
+            if failed.is_some_and(|failed| mends(groups, failed)) {
                 report.failed = None;
             }
         }
     }
+}
+
+/// Returns whether a change of the group ends the failure of a resource. Its node tries it again if
+/// it was changed or cleared, and a removed or stopped one no longer counts.
+fn mends(before_and_after: [Option<&Group>; 2], resource: &str) -> bool {
+    let [before, after] = before_and_after.map(|group| {
+        let one = group?.resources.get(resource)?;
+        Some((
+            &one.kind,
+            one.effective_parameters(),
+            one.cleared,
+            one.wanted,
+        ))
+    });
+    before != after
 }
 
 impl Views {
@@ -154,7 +167,12 @@ fn placed_on(group: &Group) -> Option<&str> {
 }
 
 /// Returns what happens to an assigned group that neither begins nor ceases to run on a node.
-fn transitions_in_place(old: &Group, new: Option<&Group>, is_changed: bool) -> Vec<Transition> {
+fn transitions_in_place(
+    old: &Group,
+    new: Option<&Group>,
+    is_changed: bool,
+    has_failed: impl Fn(&str) -> bool,
+) -> Vec<Transition> {
     let whole = |from: Option<&str>, to: Option<&str>| Transition {
         group: old.name.clone(),
         from: from.map(str::to_owned),
@@ -168,15 +186,22 @@ fn transitions_in_place(old: &Group, new: Option<&Group>, is_changed: bool) -> V
             is_update: old.update.copied != new.update.copied,
             ..whole(Some(node), Some(node))
         }],
-        Some((new, node)) if is_changed => resource_transitions(old, new, node),
+        Some((new, node)) if is_changed => resource_transitions(old, new, node, has_failed),
         // Parts of a failed group, such as its file system, are still online.
         None if is_reassigned && old.failed.is_some() => vec![whole(old.node(), None)],
         Some(_) | None => Vec::new(),
     }
 }
 
-fn resource_transitions(before: &Group, after: &Group, node: &str) -> Vec<Transition> {
-    let (ran, runs) = (before.running_resources(), after.running_resources());
+fn resource_transitions(
+    before: &Group,
+    after: &Group,
+    node: &str,
+    has_failed: impl Fn(&str) -> bool,
+) -> Vec<Transition> {
+    let stays_failed = |name: &str| has_failed(name) && !mends([Some(before), Some(after)], name);
+    let ran = matching_with_dependencies(before, |one| one.wanted && !has_failed(&one.name));
+    let runs = matching_with_dependencies(after, |one| one.wanted && !stays_failed(&one.name));
     let is_same = |one: &Resource| {
         before.resources.get(&one.name).is_some_and(|known| {
             let (old, new) = (known.effective_parameters(), one.effective_parameters());

@@ -13,6 +13,8 @@ pub struct ObservedGroup {
     pub online: Option<Position>,
     /// How long the group has been continuously online under its reported assignment.
     pub online_for: Duration,
+    /// The failed resources without which the group stays online.
+    pub failed_resources: BTreeSet<String>,
     /// The assignment that has resources waiting to start or restart.
     pub pending: Option<Position>,
     /// The assignment that the node has stopped after being instructed to. A failure does not count

@@ -273,6 +273,12 @@ impl GroupReport {
         remark.filter(|_| self.resources.get(resource) == Some(&State::Online))
     }
 
+    /// Returns the resources that have failed and are not restarted.
+    pub(crate) fn failed_resources(&self) -> impl Iterator<Item = &String> {
+        let all = self.resources.iter();
+        all.filter_map(|(name, state)| matches!(state, State::Failed(_)).then_some(name))
+    }
+
     /// Returns whether the group is online with a failed resource or a failing health check.
     pub(crate) fn is_failing(&self, group: &Group) -> bool {
         let has_failed = |state: &State| matches!(state, State::Failed(_) | State::Leftover(_));

@@ -69,8 +69,8 @@ pub fn check_change_plans(seeds: Range<u64>) -> PlanTally {
                 continue;
             };
             let (before, failed) = (running(&world), failed_groups(&world));
-            let retried = retries(&world);
-            done.push(format!("{:?}\n  {verb:?}", states(&world)));
+            let (retried, were) = (retries(&world), states(&world));
+            done.push(format!("{were:?}\n  {verb:?}"));
             world.request_change(asked, verb);
             let has_settled = settle(&mut world);
             assert!(!world.is_broken(), "seed {seed}");
@@ -79,9 +79,11 @@ pub fn check_change_plans(seeds: Range<u64>) -> PlanTally {
             let is_excused =
                 starts_failing_command(&world, &plan) || retries(&world).iter().any(is_retried);
             let found = match (has_settled, is_excused) {
+                // A failing command is retried for as long as a group that it needs is down.
+                (false, _) if fails_beside_a_stopped_need(&world) => break,
                 (false, _) => Some(format!("the cluster is still at {:?}", states(&world))),
                 (true, true) => continue,
-                (true, false) => difference(&world, &plan, &before, &failed),
+                (true, false) => difference(&world, &plan, (&before, &were), &failed),
             };
             if let Some(found) = found {
                 let done = done.join("\n  ");
@@ -115,14 +117,16 @@ fn settle(world: &mut World) -> bool {
     for _ in 0..QUIET_TIMES_MAX {
         let position = world.truth.database.position();
         world.run(QUIET_TIME);
-        let is_busy =
-            |(_, state): &(_, State)| matches!(state, State::Starting(_) | State::Stopping(_));
-        let is_busy = states(world).iter().any(is_busy);
-        if !is_busy && world.truth.database.position() == position {
+        let is_at_rest = !states(world).iter().any(|(_, state)| is_busy(state));
+        if is_at_rest && world.truth.database.position() == position {
             return true;
         }
     }
     false
+}
+
+const fn is_busy(state: &State) -> bool {
+    matches!(state, State::Starting(_) | State::Stopping(_))
 }
 
 fn states(world: &World) -> Vec<(String, State)> {
@@ -180,11 +184,28 @@ fn starts_failing_command(world: &World, plan: &ChangeForecast) -> bool {
     main.any(|one| one.parameters["command"] == FAILING_COMMAND)
 }
 
+/// Returns whether each group that is not at rest has a failing command and a stopped need.
+fn fails_beside_a_stopped_need(world: &World) -> bool {
+    let (groups, states) = (&world.truth.database.views().groups, states(world));
+    let is_online = |name: &String| {
+        let mut all = states.iter();
+        all.any(|(group, state)| group == name && matches!(state, State::Online(_)))
+    };
+    let is_retrying = |name: &String| {
+        let group = &groups[name];
+        let main = group.resources.get(MAIN);
+        main.is_some_and(|one| one.parameters["command"] == FAILING_COMMAND)
+            && !group.needs.iter().chain(&group.restart_with).all(is_online)
+    };
+    let busy = Vec::from_iter(states.iter().filter(|(_, state)| is_busy(state)));
+    !busy.is_empty() && busy.iter().all(|(name, _)| is_retrying(name))
+}
+
 /// Describes the first difference between the plan and what has happened since `before`.
 fn difference(
     world: &World,
     plan: &ChangeForecast,
-    before: &Running,
+    (before, were): (&Running, &[(String, State)]),
     failed: &BTreeSet<String>,
 ) -> Option<String> {
     let (after, views) = (running(world), world.truth.database.views());
@@ -198,8 +219,16 @@ fn difference(
             one.resource.clone().unwrap_or(MAIN.into()),
         );
         let [from, to] = [before, &after].map(|all| node_in(all, &unit.0, &unit.1));
+        // A group stays online if its program fails after a change.
+        let was_online =
+            |node: &String| were.contains(&(one.group.clone(), State::Online(node.clone())));
+        let was_idle =
+            one.resource.is_none() && from.is_none() && one.from.as_ref().is_some_and(was_online);
         let has_happened = if failed.contains(&one.group) {
             to == one.to
+        } else if was_idle {
+            let group = views.groups.get(&one.group);
+            to == one.to && group.and_then(|group| group.node()) == one.to.as_deref()
         } else {
             (&from, &to) == (&one.from, &one.to) && before.get(&unit) != after.get(&unit)
         };
