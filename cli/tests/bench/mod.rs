@@ -91,8 +91,8 @@ fn failover_bench_measures_every_cause_and_writes_html() {
         let whole = phases["owner_ms"].as_f64().unwrap();
         assert!((sum - whole).abs() < 0.01, "{phases}");
     }
-    assert_eq!(outcome["peers"][0]["measured"], "stored");
-    assert!(!outcome["peers"][0]["date"].is_null());
+    // The agent cannot run on an emulated disk.
+    assert_eq!(outcome["peers"].as_array().unwrap().len(), 0);
     let html = std::fs::read_to_string(&page).unwrap();
     // One chart shows the phases and one the timer lateness. Single samples get no distribution
     // chart.
@@ -128,15 +128,11 @@ fn arbitration_bench_reports_commands_and_defender_cost() {
             1
         );
     }
-    let peer = &outcome["peers"][0];
-    assert_eq!(peer["what"], "hand-over");
-    // The figure is measured only on a host where sanlock can run.
-    let source = if peer["date"].is_null() {
-        "here"
-    } else {
-        "stored"
-    };
-    assert_eq!(peer["measured"], source);
+    // There is a figure only on a host where sanlock can run.
+    for peer in outcome["peers"].as_array().unwrap() {
+        assert_eq!(peer["what"], "hand-over");
+        assert_eq!(peer["measured"], "here");
+    }
     assert!(
         series(outcome, "defender: resident")["summary"]["p50"]
             .as_f64()

@@ -14,7 +14,7 @@
 //! | [`remote`] | a contender on another host |
 //! | [`proxy`] | a network link that can be cut |
 //! | [`conditions`], [`series`], [`events`] | results and their context, as values and as text |
-//! | [`peer`] | other systems, measured here or from stored results |
+//! | [`peer`] | other systems, measured in the same run |
 //!
 //! If this host's timers were delayed during a run, the benchmark marks the run as late but still
 //! counts it. A percentile is printed only if there are enough samples. If a safety check fails,
@@ -133,7 +133,7 @@ struct Contended {
     /// emulated disk already has one
     #[arg(long, value_name = "WHERE")]
     log: Option<String>,
-    /// Compare with another system: run it here if possible, or else use stored results
+    /// Also measure another system, which must be installed on this host
     #[arg(long, value_enum)]
     peer: Vec<peer::Peer>,
     /// Write an HTML page with plots to this file

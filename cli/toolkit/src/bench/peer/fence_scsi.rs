@@ -7,7 +7,6 @@
 //! disks. If these files exist, the host already uses fence_scsi, and the benchmark does not run
 //! it. Each run removes the files and keys that it creates.
 
-use super::is_program_in_path;
 use crate::bench::test_disk::TestDisk;
 use crate::common::clock;
 use quorum_arbiter::keeper::die_with_parent;
@@ -17,7 +16,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-const PROGRAM: &str = "fence_scsi";
+pub(super) const PROGRAM: &str = "fence_scsi";
 
 /// The files in which fence_scsi records its key and its disks. Its watchdog check resets a host
 /// that has lost its key.
@@ -35,10 +34,6 @@ pub(super) const RUNS: u32 = 3;
 
 /// Timeout for each cleanup command.
 const TIMEOUT: Duration = Duration::from_secs(10);
-
-pub(super) fn is_installed() -> bool {
-    is_program_in_path(PROGRAM)
-}
 
 /// Returns the median fencing time in seconds, or the reason why the agent could not run.
 pub(super) fn measure_fencing(site: &TestDisk, no_abort: bool) -> Result<f64, String> {

@@ -1,6 +1,5 @@
-//! Comparisons with other systems. The benchmark measures each system that is installed on this
-//! host. For the others, it shows earlier results, labelled as stored and with their date. Only a
-//! figure that was measured in this run, for the same job as ours, has a ratio.
+//! Comparisons with other systems, which the benchmark runs on this host. A figure has a ratio only
+//! if it is for the same job as ours.
 //!
 //! sanlock arbitrates a shared disk without reservations, using leases on the disk itself. By
 //! design, its takeover includes a 60 s watchdog timeout, regardless of io_timeout. fence_scsi is a
@@ -46,11 +45,10 @@ pub struct Figure {
     /// Number of samples.
     #[schemars(range(min = 1))]
     pub(super) n: u32,
-    /// Where the figure comes from: `here` if it was measured in this run, or `stored` if it was
-    /// recorded earlier.
-    #[schemars(extend("enum" = ["here", "stored"]))]
+    /// Where the figure comes from: `here`, for this host and this run.
+    #[schemars(extend("enum" = ["here"]))]
     pub(super) measured: String,
-    /// The date of a stored measurement.
+    /// Always null.
     pub(super) date: Option<String>,
     /// The other system's time divided by our median time.
     pub(super) ratio: Option<f64>,
@@ -63,19 +61,22 @@ const TAKEOVER_LABEL: &str = "takeover";
 const HAND_OVER_LABEL: &str = "hand-over";
 const FENCING_LABEL: &str = "fencing";
 
-/// The date of all stored measurements.
-const STORED_FIGURES_DATE: &str = "2026-11-22";
-
-/// The note that explains most of sanlock's takeover time.
-const WATCHDOG_NOTE: &str = "includes a 60 s watchdog timeout, by design";
-
 impl Figure {
+    fn new(what: &str, system: &str, (seconds, n): (f64, u32), note: &str) -> Self {
+        Self {
+            system: system.to_owned(),
+            what: what.to_owned(),
+            seconds,
+            n,
+            measured: "here".to_owned(),
+            date: None,
+            ratio: None,
+            note: note.to_owned(),
+        }
+    }
+
     /// Describes the measurement in one line.
     pub(super) fn describe(&self) -> String {
-        let when = match &self.date {
-            Some(date) => format!("stored result from {date}"),
-            None => "measured here, in this run".to_owned(),
-        };
         let ratio = self.ratio.map(|ratio| {
             format!(
                 ", {} times ours",
@@ -91,7 +92,7 @@ impl Figure {
             _ => format!("{} s to replace a killed owner", format_value(self.seconds)),
         };
         format!(
-            "{}: {took} ({when}, n = {}){}; {}",
+            "{}: {took} (measured here, in this run, n = {}){}; {}",
             self.system,
             self.n,
             ratio.unwrap_or_default(),
@@ -99,6 +100,9 @@ impl Figure {
         )
     }
 }
+
+/// A measurement, or why the other system could not be run.
+type Measured = Result<Figure, String>;
 
 /// Returns the measurements of `peers`. `takeover_s` is our median time to replace a killed owner.
 pub(super) fn figures(
@@ -109,14 +113,27 @@ pub(super) fn figures(
     no_abort: bool,
     context: &mut Context,
 ) -> Result<Vec<Figure>, Failure> {
-    let mut figures = Vec::new();
-    for peer in peers {
-        match peer {
-            Peer::Sanlock => figures.extend(sanlock_figures(takeover_s, contest, context)?),
-            Peer::FenceScsi => figures.extend(fence_scsi_figures(site, no_abort, context)),
+    measure_each(peers, context, |peer, context| match peer {
+        Peer::Sanlock => {
+            let wait = "measuring one takeover of sanlock takes more than a minute";
+            context.output.message(wait);
+            let seconds = sanlock::measure_takeover(&mut |span| sleep(contest, span))?;
+            let system = "sanlock, io_timeout 1 (its tightest)";
+            let note = "includes a 60 s watchdog timeout, by design";
+            Ok(seconds.map(|seconds| Figure {
+                // Timeouts decide both takeovers, so the storage does not matter.
+                ratio: takeover_s.map(|ours| seconds / ours),
+                ..Figure::new(TAKEOVER_LABEL, system, (seconds, 1), note)
+            }))
         }
-    }
-    Ok(figures)
+        Peer::FenceScsi => {
+            let seconds = fence_scsi::measure_fencing(site, no_abort);
+            let system = "fence_scsi, `off` by the other node";
+            let note = "one run of the agent, including the start of its programs; it detects no \
+                        failure, so this is not a takeover";
+            Ok(seconds.map(|it| Figure::new(FENCING_LABEL, system, (it, fence_scsi::RUNS), note)))
+        }
+    })
 }
 
 /// Returns the hand-over times of `peers`. They have no ratio, because the storage differs.
@@ -125,41 +142,45 @@ pub(super) fn hand_over_figures(
     contest: &Contest,
     context: &mut Context,
 ) -> Result<Vec<Figure>, Failure> {
-    // Pacemaker is omitted, because it moves a resource rather than handing over a disk.
-    if !peers.contains(&Peer::Sanlock) {
-        return Ok(Vec::new());
-    }
-    let mut figure = reference_figure(
-        HAND_OVER_LABEL,
-        "sanlock, release by one and acquire by the other",
-        0.0109,
-        90,
-        "measured with the sanlock library on a file on a local disk",
-    );
-    if sanlock::is_installed() {
-        context
-            .output
-            .message("sanlock is installed; measuring its hand-overs takes about 10 s");
-        match sanlock::measure_hand_over(&mut |span| sleep(contest, span))? {
-            Ok(seconds) => {
-                figure = Figure {
-                    seconds,
-                    n: sanlock::HAND_OVERS,
-                    measured: "here".to_owned(),
-                    date: None,
-                    note: "measured on a file in memory, without the start of its client programs"
-                        .to_owned(),
-                    ..figure
-                };
-            }
-            Err(why) => context
-                .output
-                .message(&format!("sanlock could not be run: {why}")),
+    measure_each(peers, context, |peer, context| match peer {
+        Peer::Sanlock => {
+            let wait = "measuring the hand-overs of sanlock takes about 10 s";
+            context.output.message(wait);
+            let seconds = sanlock::measure_hand_over(&mut |span| sleep(contest, span))?;
+            let system = "sanlock, release by one and acquire by the other";
+            let note = "measured on a file in memory, without the start of its client programs, \
+                        until the lease is held; not comparable with our times, which are for \
+                        other storage and include signals between processes";
+            let runs = sanlock::HAND_OVERS;
+            Ok(seconds.map(|it| Figure::new(HAND_OVER_LABEL, system, (it, runs), note)))
+        }
+        Peer::FenceScsi => Ok(Err("it hands no disk over".to_owned())),
+    })
+}
+
+/// Measures each peer that is installed, and says why any other has no figure.
+fn measure_each(
+    peers: &[Peer],
+    context: &mut Context,
+    measure: impl Fn(Peer, &mut Context) -> Result<Measured, Failure>,
+) -> Result<Vec<Figure>, Failure> {
+    let mut figures = Vec::new();
+    for &peer in peers {
+        let (program, package) = match peer {
+            Peer::Sanlock => (sanlock::PROGRAM, "sanlock"),
+            Peer::FenceScsi => (fence_scsi::PROGRAM, "fence-agents"),
+        };
+        let measured = if is_program_in_path(program) {
+            measure(peer, context)?
+        } else {
+            Err(format!("it is missing; install the package {package}"))
+        };
+        match measured {
+            Ok(figure) => figures.push(figure),
+            Err(why) => (context.output).message(&format!("{program} was not run: {why}")),
         }
     }
-    figure.note += ", until the lease is held; not comparable with our times, which are for other \
-        storage and include signals between processes";
-    Ok(vec![figure])
+    Ok(figures)
 }
 
 /// Sleeps for `span`, unless the operator interrupts. Late messages of contenders are dropped.
@@ -173,106 +194,8 @@ fn sleep(contest: &Contest, span: Duration) -> Result<(), Failure> {
     Ok(())
 }
 
-fn fence_scsi_figures(site: &TestDisk, no_abort: bool, context: &mut Context) -> Vec<Figure> {
-    let pacemaker = |note: &str| {
-        reference_figure(
-            TAKEOVER_LABEL,
-            "Pacemaker and Corosync (token 1 s), 2 nodes, with a fence agent that succeeds immediately",
-            2.33,
-            5,
-            &format!("a whole resource's failover, as in `qctl bench cluster`; {note}"),
-        )
-    };
-    let fenced = if fence_scsi::is_installed() {
-        fence_scsi::measure_fencing(site, no_abort)
-    } else {
-        Err("the agent is not installed".to_owned())
-    };
-    match fenced {
-        Ok(seconds) => vec![
-            Figure {
-                system: "fence_scsi, `off` by the other node".to_owned(),
-                what: FENCING_LABEL.to_owned(),
-                seconds,
-                n: fence_scsi::RUNS,
-                measured: "here".to_owned(),
-                date: None,
-                ratio: None,
-                note: "one run of the agent, including the start of its programs; it detects no failure, \
-                    so this is not a takeover"
-                    .to_owned(),
-            },
-            pacemaker("excludes the time taken by fence_scsi"),
-        ],
-        Err(why) => {
-            context
-                .output
-                .message(&format!("fence_scsi was not run: {why}"));
-            vec![pacemaker(
-                "excludes the time taken by fence_scsi, which is measured only if it is installed \
-                 and the benchmark uses a SCSI disk attached to this host",
-            )]
-        }
-    }
-}
-
 /// Returns whether `program` is in `PATH`.
 fn is_program_in_path(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|directory| directory.join(program).is_file())
-}
-
-fn sanlock_figures(
-    takeover_s: Option<f64>,
-    contest: &Contest,
-    context: &mut Context,
-) -> Result<Vec<Figure>, Failure> {
-    let tightest = "sanlock, io_timeout 1 (its tightest)";
-    let stored_tightest = || reference_figure(TAKEOVER_LABEL, tightest, 69.5, 5, WATCHDOG_NOTE);
-    let by_default = reference_figure(
-        TAKEOVER_LABEL,
-        "sanlock, io_timeout 10 (its default)",
-        130.0,
-        5,
-        WATCHDOG_NOTE,
-    );
-    if !sanlock::is_installed() {
-        return Ok(vec![stored_tightest(), by_default]);
-    }
-    context
-        .output
-        .message("sanlock is installed; measuring one takeover takes more than a minute");
-    let figure = match sanlock::measure_takeover(&mut |span| sleep(contest, span))? {
-        Ok(seconds) => Figure {
-            system: tightest.to_owned(),
-            what: TAKEOVER_LABEL.to_owned(),
-            seconds,
-            n: 1,
-            measured: "here".to_owned(),
-            date: None,
-            // Timeouts decide both takeovers, so the storage does not matter.
-            ratio: takeover_s.map(|ours| seconds / ours),
-            note: WATCHDOG_NOTE.to_owned(),
-        },
-        Err(why) => {
-            context
-                .output
-                .message(&format!("sanlock could not be run: {why}"));
-            stored_tightest()
-        }
-    };
-    Ok(vec![figure, by_default])
-}
-
-fn reference_figure(what: &str, system: &str, seconds: f64, n: u32, note: &str) -> Figure {
-    Figure {
-        what: what.to_owned(),
-        system: system.to_owned(),
-        seconds,
-        n,
-        measured: "stored".to_owned(),
-        date: Some(STORED_FIGURES_DATE.to_owned()),
-        ratio: None,
-        note: note.to_owned(),
-    }
 }

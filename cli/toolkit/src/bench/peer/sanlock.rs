@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-const PROGRAM: &str = "sanlock";
+pub(super) const PROGRAM: &str = "sanlock";
 
 /// Size of the lease file. It holds the lockspace at offset 0 and one lease at offset 1 MiB.
 const FILE_BYTES: u64 = 4 << 20;
@@ -32,10 +32,6 @@ pub(super) const HAND_OVERS: u32 = 51;
 
 /// A sleep function that fails if the operator interrupts the benchmark.
 pub(super) type InterruptibleSleep<'a> = &'a mut dyn FnMut(Duration) -> Result<(), Failure>;
-
-pub(super) fn is_installed() -> bool {
-    super::is_program_in_path(PROGRAM)
-}
 
 /// Sends SIGKILL to the lease owner's daemon, and returns the seconds until the other daemon has
 /// the lease. If sanlock could not run, returns the reason.
