@@ -7,13 +7,14 @@
 //! | `round` | a defence round, from its first command until the application has the proof |
 //! | `hand-over/announced`, `hand-over/told` | from parking until the next node holds the disk |
 //!
-//! A hand-over writes a log, so it does not run on a real disk.
-//!
 //! ```sh
-//! cargo bench --bench takes
-//! cargo bench --bench takes -- --sanlock                            # hand-overs beside sanlock's
-//! QCTL_BENCH_DISK=/dev/disk/by-id/... cargo bench --bench takes     # also an unused real disk
+//! cargo bench --bench arbitration
+//! cargo bench --bench arbitration -- --sanlock            # hand-overs beside sanlock's
+//! QCTL_BENCH_DISK=DISK cargo bench --bench arbitration    # on a blank disk of your own
 //! ```
+//!
+//! A hand-over writes a log to the disk, and needs a nexus for each of three nodes. It therefore
+//! runs only on an `iscsi://` disk, or if `{node}` in the name stands for the numbers 1 to 3.
 
 #![expect(clippy::unwrap_used, reason = "a bench that cannot be set up ends")]
 
@@ -36,7 +37,7 @@ use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// Environment variable that names a real disk for a third benchmark group.
+/// Environment variable that names the disk, in place of the two that the bench creates.
 const REAL_DISK_ENV_VAR: &str = "QCTL_BENCH_DISK";
 
 const DISK_BYTES: u64 = 2 * LOG_BYTES;
@@ -184,14 +185,19 @@ fn main() {
     let file = dir.0.join("emulated");
     let emulated = format!("emu:{}?nexus=n{{node}}&size={DISK_BYTES}", file.display());
     let mut criterion = Criterion::default().configure_from_args();
-    for (transport, disk) in [("emulated", &emulated), ("iscsi", &target.url)] {
+    let named = std::env::var(REAL_DISK_ENV_VAR);
+    let disks = match &named {
+        Ok(disk) => vec![("named", disk)],
+        Err(_) => vec![("emulated", &emulated), ("iscsi", &target.url)],
+    };
+    for (transport, disk) in disks {
+        let site = Site { disk, ..site };
+        assert!(site.is_blank(), "{disk} has data; name a blank disk");
         let mut group = criterion.benchmark_group(format!("arbitration/{transport}"));
-        bench_one_node(&mut group, Site { disk, ..site });
-        bench_hand_overs(&mut group, Site { disk, ..site });
-    }
-    if let Ok(disk) = &std::env::var(REAL_DISK_ENV_VAR) {
-        let mut group = criterion.benchmark_group("arbitration/real");
-        bench_one_node(&mut group, Site { disk, ..site });
+        bench_one_node(&mut group, site);
+        if disk.starts_with("iscsi:") || disk.contains("{node}") {
+            bench_hand_overs(&mut group, site);
+        }
     }
     criterion.final_summary();
 }

@@ -1,7 +1,7 @@
 //! Arbiters in this process that take a disk, defend it and hand it over.
 
 use crate::TIMEOUT;
-use qlog::{Cluster, Format, Log, Storage};
+use qlog::{Aligned, Cluster, Format, Log, Storage};
 use quorum_arbiter::arbiter::{Arbiter, ArbiterEvent, Settings};
 use quorum_arbiter::lun::{Lun, LunStorage};
 use quorum_core::arbitration::{Config, Event, Mode, NodeNumber, Policy};
@@ -74,6 +74,17 @@ impl Site<'_> {
         Arbiter::start_on_disk(disk, lun, settings).unwrap()
     }
 
+    /// Returns whether the log's place has only zeros, or the log of an earlier run.
+    pub(crate) fn is_blank(self) -> bool {
+        let reader = self.open_with_log(1).1.reader();
+        if let Ok(root) = qlog::peek(&reader) {
+            return root.cluster.name == CLUSTER;
+        }
+        let mut bytes = Aligned::zeroed(usize::try_from(LOG_BYTES).unwrap());
+        reader.read_at(0, &mut bytes).unwrap();
+        bytes.iter().all(|byte| *byte == 0)
+    }
+
     fn open_with_log(self, node: u8) -> (Disk, Lun) {
         let mut disk = self.open(node);
         let lun = Lun::on_disk(&mut disk, TIMEOUT).unwrap();
@@ -115,7 +126,11 @@ impl<'a> Owner<'a> {
         let (disk, lun) = site.open_with_log(1);
         let storage = lun.unfenced();
         let format = Format::for_region(LOG_BYTES, storage.block_bytes()).unwrap();
-        qlog::create(&storage, format, Cluster::default(), &mut |_| {}).unwrap();
+        let cluster = Cluster {
+            name: CLUSTER.to_owned(),
+            ..Cluster::default()
+        };
+        qlog::create(&storage, format, cluster, &mut |_| {}).unwrap();
         Self::claim(site, 1, site.start(1, disk, Some(&lun), true), &lun)
     }
 

@@ -17,7 +17,7 @@ const HAND_OVERS: usize = 21;
 
 pub(crate) fn compare(site: Site<'_>) {
     let adapter = site.dir.join("sanlock_iscsi.so");
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("benches/takes/sanlock_iscsi.c");
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("benches/arbitration/sanlock_iscsi.c");
     let mut build = Command::new("cc");
     build.args(["-O2", "-shared", "-fPIC", "-o"]);
     let built = build.args([&adapter, &source]).arg("-liscsi").status();
