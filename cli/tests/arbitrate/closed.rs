@@ -16,7 +16,7 @@ impl World {
     }
 
     /// Creates a disk that node 2 has taken over and left reserved.
-    fn closed() -> Self {
+    pub(super) fn closed() -> Self {
         let world = Self::new();
         world.lose_an_owner();
         let mut successor = world.start(2, &[], &["sh", "-c", "exit 7"]);
@@ -68,6 +68,30 @@ fn every_later_owner_stops_cleanly_and_leaves_the_disk_reserved() {
         next.signal(Signal::SIGTERM);
         assert_stays_reserved(&mut next, "released", 0);
         assert_eq!(world.show(1)["freeing"]["node"], 3);
+    });
+}
+
+#[test]
+fn a_stop_mark_names_its_owner_and_lets_any_host_continue_at_once() {
+    retry_if_late(|| {
+        let world = World::closed();
+        let shown = world.show(3);
+        assert_eq!(shown["freeing"]["node"], 2);
+        let owner = shown["state"]["registrations"][0]["owner"].to_string();
+        assert!(
+            owner.contains("node 2") && owner.contains("stopped"),
+            "{owner}"
+        );
+        // As after a reboot, only the mark shows that no twin is running.
+        std::fs::remove_dir_all(world.file("run")).unwrap();
+        let mut same = world.start(2, &[], &["true"]);
+        assert_eq!(same.until("reborn")["was_holder"], true);
+        assert_stays_reserved(&mut same, "released", 0);
+        assert_eq!(same.count("waiting"), 0);
+        let mut other = world.start(3, &[], &["true"]);
+        assert_eq!(other.until("found")["holder"]["node"], 2);
+        assert_eq!(other.until("taking")["handed_over"], true);
+        assert_stays_reserved(&mut other, "released", 0);
     });
 }
 

@@ -48,7 +48,55 @@ fn named_node_wins_although_another_is_ahead_in_line() {
         let (code, text) = hand_over(&world, 1, 3);
         assert_eq!(first.until("stopped")["reason"], "released");
         assert_eq!(code, Some(0), "{text}");
-        assert_eq!(third.until("taking")["handed_over"], false);
+        assert_eq!(third.until("taking")["handed_over"], true);
+    });
+}
+
+#[test]
+fn stop_mark_spares_the_wait_but_not_the_barrier() {
+    retry_if_late(|| {
+        let world = World::new();
+        let [mut first, mut second, third] = start_three(&world, &[]);
+        third.signal(Signal::SIGTERM);
+        until_waiting(&world, 1, &[2]);
+        let output = world.disk_verb(&["hand-over", &world.disk(1)]);
+        first.until("command-ended");
+        let remark = first.until("remark");
+        assert!(remark["text"].to_string().contains("stop mark"), "{remark}");
+        assert_eq!(document(&output)["to"], 2);
+        assert_eq!(second.until("taking")["handed_over"], true);
+        second.until("barrier");
+        second.until("command-started");
+    });
+}
+
+#[test]
+fn owner_without_a_command_or_a_mount_leaves_no_stop_mark() {
+    retry_if_late(|| {
+        let world = World::new();
+        let mut owner = world.start(1, &[], &[]);
+        owner.until("owner");
+        let mut next = world.start(2, &["--wait"], &["true"]);
+        until_waiting(&world, 1, &[2]);
+        owner.signal(Signal::SIGTERM);
+        assert_eq!(owner.until("stopped")["kept_reserved"], false);
+        assert_eq!(next.until("taking")["handed_over"], false);
+    });
+}
+
+#[test]
+fn free_disk_is_released_once_nobody_waits_for_it() {
+    retry_if_late(|| {
+        let world = World::new();
+        let [mut first, second, third] = start_three(&world, &[]);
+        for mut waiting in [second, third] {
+            waiting.signal(Signal::SIGTERM);
+            waiting.wait_for_exit();
+        }
+        until_waiting(&world, 1, &[]);
+        first.signal(Signal::SIGTERM);
+        assert_eq!(first.until("stopped")["kept_reserved"], false);
+        assert_eq!(world.registrations(), 0);
     });
 }
 
@@ -82,17 +130,22 @@ fn named_node_takes_a_parked_log_without_a_wait() {
 
 #[test]
 fn another_node_gets_the_disk_if_the_named_one_is_dead() {
-    retry_if_late(|| {
-        let world = World::new();
-        world.create_log("qctl");
-        let [mut first, mut second, third] = start_three(&world, &["--log=disk"]);
-        third.signal(Signal::SIGKILL);
-        let (code, text) = hand_over(&world, 1, 3);
-        first.until("stopped");
-        assert_eq!(code, Some(24), "{text}");
-        assert!(text.contains("so node 2 has it"), "{text}");
-        second.until("command-started");
-    });
+    for log in [["--log=disk"].as_slice(), &[]] {
+        retry_if_late(|| {
+            let world = World::new();
+            if !log.is_empty() {
+                world.create_log("qctl");
+            }
+            let [mut first, mut second, third] = start_three(&world, log);
+            third.signal(Signal::SIGKILL);
+            let (code, text) = hand_over(&world, 1, 3);
+            first.until("stopped");
+            assert_eq!(code, Some(24), "{text}");
+            assert!(text.contains("so node 2 has it"), "{text}");
+            assert_eq!(second.until("taking")["handed_over"], false);
+            second.until("command-started");
+        });
+    }
 }
 
 #[test]

@@ -103,6 +103,20 @@ fn start_and_stop(world: &World, volume: &Volume) {
     assert_safe!(!is_mounted(&volume.target), "it is still mounted");
 }
 
+#[test]
+fn a_stop_mark_follows_a_complete_unmount() {
+    with_volume(|world, volume| {
+        let mut first = start(world, volume);
+        let mut next = world.start(2, &["--wait"], &["true"]);
+        first.until("removed");
+        first.signal(Signal::SIGTERM);
+        assert!(first.until("unmounted")["error"].is_null());
+        let remark = first.until("remark");
+        assert!(remark["text"].to_string().contains("stop mark"), "{remark}");
+        assert_eq!(next.until("taking")["handed_over"], true);
+    });
+}
+
 /// A process with a copy of every mount, as a container has.
 struct Container(Child);
 

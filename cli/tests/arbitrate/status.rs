@@ -49,3 +49,11 @@ fn parked_disk_shows_that_its_owner_has_stopped() {
         assert_eq!(status(&world, "60s"), json!([36, "stopped", 1, []]));
     });
 }
+
+#[test]
+fn stop_mark_shows_that_its_owner_has_stopped() {
+    retry_if_late(|| {
+        let world = World::closed();
+        assert_eq!(status(&world, "60s"), json!([36, "stopped", 2, []]));
+    });
+}

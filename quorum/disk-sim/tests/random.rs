@@ -212,6 +212,23 @@ fn some_worlds_name_successors_and_announce_withdrawals() {
     assert_eq!(reached.count(), 2, "{turns:?}");
 }
 
+#[test]
+fn some_worlds_hand_over_by_stop_marks_beside_nodes_that_ignore_them() {
+    let asked = options_for_mode(Mode::Persistent);
+    let has_marks = |seed: &u64| Plan::of(*seed, &asked).to_string().contains("stop marks");
+    let mut counts = Counts::default();
+    for seed in (1..).filter(has_marks).take(24) {
+        counts.add(&assert_campaign_passes(seed, asked, 1).counts);
+    }
+    let turns = counts.turns();
+    let marks = (turns.iter()).filter(|(name, _)| name.starts_with("stop mark"));
+    assert_eq!(
+        marks.filter(|(_, count)| *count > 0).count(),
+        3,
+        "{turns:?}"
+    );
+}
+
 /// `.ci/long` replaces this seed with a fresh one.
 #[test]
 #[ignore = "slow"]

@@ -273,7 +273,11 @@ impl goldenscript::Runner for Harness {
                     let was_over = self.tenancy.is_over();
                     self.tenancy.set_access_right(self.right);
                     self.tenancy.handle(self.now, input);
+                    let allows_mark = self.tenancy.allows_stop_mark();
                     for output in self.tenancy.drain() {
+                        if allows_mark && output == Output::Release {
+                            writeln!(text, "allow a stop mark")?;
+                        }
                         writeln!(text, "{}", describe_output(&output))?;
                     }
                     while let Some(output) = poll_freeze(&mut self.tenancy) {

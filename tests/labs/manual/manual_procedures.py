@@ -216,6 +216,7 @@ def start_both(lab: Lab, line: Command | Variant) -> tuple[Process, Process]:
     "arbitrate.md#after-a-stop",
     "arbitrate.md#monitoring",
     "arbitrate.md#hand-over",
+    "arbitrate.md#keep-a-log",
     "arbitrate.md#change-the-timeouts-of-a-log",
     "arbitrate.md#what-happened",
 )

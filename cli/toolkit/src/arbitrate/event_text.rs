@@ -4,7 +4,7 @@ use super::record::{Holder, Registration, What, format_attention_codes, key_to_s
 use crate::common::clock::ms;
 use quorum_arbiter::arbiter::{ArbiterEvent, Notice, Stall};
 use quorum_protocol::Instant;
-use quorum_protocol::arbitration::{BarrierKind, ClusterTag, Event, KeyParts, Stopped};
+use quorum_protocol::arbitration::{BarrierKind, ClusterTag, Event, KeyParts, StopMark, Stopped};
 use scsi::reservation::{self, Key};
 
 /// Converts a notice from the arbiter of `cluster` to an event.
@@ -72,6 +72,15 @@ fn from_arbitration_event(event: &Event, at: Instant, cluster: ClusterTag) -> Wh
             old_key: key_to_string(*old),
             was_holder: *was_holder,
         },
+        Event::Registered { key, .. } if let Some(mark) = StopMark::decode(*key) => {
+            let taker = mark.successor.map(|node| format!("node {}", node.0));
+            What::Remark {
+                text: format!(
+                    "left a stop mark (key {key}), so {} need not wait",
+                    taker.as_deref().unwrap_or("the next node")
+                ),
+            }
+        }
         Event::Registered { path, key } => What::Registered {
             path: path.0,
             key: key_to_string(*key),
@@ -181,7 +190,7 @@ fn convert_holder(held: &reservation::Reservation, cluster: ClusterTag) -> Holde
 
 /// Returns the key's node number, if the key belongs to `cluster`.
 fn node_of(key: Key, cluster: ClusterTag) -> Option<u8> {
-    let parts = KeyParts::decode(key).filter(|parts| parts.cluster == cluster);
+    let parts = KeyParts::attribute(key).filter(|parts| parts.cluster == cluster);
     parts.map(|parts| parts.node.0)
 }
 

@@ -175,7 +175,7 @@ events! {
         /// The key being preempted, or null if there is no holder.
         #[schemars(with = "Option<Key>")]
         victim: Option<String>,
-        /// Whether the holder has parked the disk.
+        /// Whether the holder has parked the disk, or has left a stop mark for this node.
         handed_over: bool,
     } => line("taking", HEADING_STYLE, match victim {
         Some(key) if *handed_over => format!("the disk was handed over: preempting the previous owner's key {key}"),

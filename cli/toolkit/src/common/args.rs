@@ -73,7 +73,7 @@ impl KeyArg {
             Self::Node(node) => require_single_key(
                 &format!("node:{node}"),
                 state.registrations.iter().filter(|entry| {
-                    KeyParts::decode(entry.key).is_some_and(|parts| parts.node.0 == *node)
+                    KeyParts::attribute(entry.key).is_some_and(|parts| parts.node.0 == *node)
                 }),
                 disk,
             ),

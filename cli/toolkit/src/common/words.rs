@@ -1,6 +1,6 @@
 //! Human-readable descriptions of SCSI codes and commands.
 
-use quorum_protocol::arbitration::KeyParts;
+use quorum_protocol::arbitration::{KeyParts, StopMark};
 use scsi::reservation::{Attention, AttentionKind, Key, RegisterOptions, Verb};
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -33,6 +33,9 @@ pub(crate) const fn describe_attention(attention: Attention) -> &'static str {
 
 /// Describes the key's owner, if the key has the format that arbiters register.
 pub(crate) fn key_owner(key: Key) -> Option<String> {
+    if let Some(mark) = StopMark::decode(key) {
+        return Some(mark.to_string());
+    }
     KeyParts::decode(key).map(|parts| {
         format!(
             "node {} of cluster {}, serial {}",

@@ -6,7 +6,7 @@ use super::recorded::LogProbe;
 use super::session::{Reading, Session};
 use crate::common::words::quoted;
 use qlog::Root;
-use quorum_protocol::arbitration::KeyParts;
+use quorum_protocol::arbitration::{KeyParts, StopMark};
 use schemars::JsonSchema;
 use scsi::reservation::Key;
 use serde::Serialize;
@@ -35,21 +35,35 @@ pub(super) struct Freeing {
     command: String,
     /// What to fill in before running `command`; null if it is complete.
     caution: Option<&'static str>,
-    /// Whether the holder has parked the disk.
+    /// Whether the holder has parked the disk, or has left a stop mark.
     #[serde(skip)]
     has_stopped: bool,
+    #[serde(skip)]
+    outlook: String,
 }
 
-/// Returns whether the holder of `key` has stopped, and has said so in its log.
-pub(super) fn has_parked(root: &Root, key: Key) -> bool {
-    root.parked.is_some_and(|it| it.owner.key == key.get())
+/// Returns whether the holder of `key` has stopped, and has said so in that key or in its log.
+pub(super) fn has_stopped(log: Option<&Root>, key: Key) -> bool {
+    let parked = log.and_then(|root| root.parked);
+    StopMark::decode(key).is_some() || parked.is_some_and(|it| it.owner.key == key.get())
+}
+
+/// Says who takes the disk from a holder that has stopped.
+pub(super) fn describe_outlook(holder: Key) -> String {
+    match StopMark::decode(holder).and_then(|mark| mark.successor) {
+        Some(node) => format!(
+            "node {} takes the disk at once, and any other after its wait",
+            node.0
+        ),
+        None => "the next node takes the disk at once".to_owned(),
+    }
 }
 
 impl Freeing {
     /// Returns the explanation, if the holder has the key of an arbiter.
     pub(super) fn of(session: &Session, reading: &Reading, log: &LogProbe) -> Option<Self> {
         let key = reading.state.reservation?.key?;
-        let holder = KeyParts::decode(key)?;
+        let holder = KeyParts::attribute(key)?;
         let log = match log {
             LogProbe::Log(root) => Some(&**root),
             LogProbe::NoLog | LogProbe::Unknown(_) => None,
@@ -61,7 +75,8 @@ impl Freeing {
             checks: CHECKS,
             command: pr::clear_command(session, reading, needs_times),
             caution: needs_times.then_some(TIMES_CAUTION),
-            has_stopped: log.is_some_and(|root| has_parked(root, key)),
+            has_stopped: has_stopped(log, key),
+            outlook: describe_outlook(key),
         })
     }
 
@@ -76,7 +91,8 @@ impl Freeing {
         if self.has_stopped {
             writeln!(
                 page,
-                "holder      node {node}, which has stopped. The next node takes the disk at once"
+                "holder      node {node}, which has stopped; {}",
+                self.outlook
             )?;
         } else {
             writeln!(

@@ -13,7 +13,7 @@ use nix::unistd::Pid;
 use quorum_arbiter::hand_over::RequestFile;
 use quorum_arbiter::host::presence;
 use quorum_arbiter::host::presence::{Presence, Program};
-use quorum_protocol::arbitration::KeyParts;
+use quorum_protocol::arbitration::{KeyParts, StopMark};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -30,9 +30,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// `qctl disk hand-over`.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
-The command of `qctl arbitrate` is first stopped cleanly, as on TERM. With a log
-(arbitrate --log), the next node takes the disk immediately; otherwise it does
-so after its challenge wait. The previous owner contends again if it has
+The command of `qctl arbitrate` is first stopped cleanly, as on TERM. The next
+node then takes the disk immediately, or after its challenge wait if the owner
+has no command, --mount or --log. The previous owner contends again if it has
 --again, and exits otherwise.
 
 A program that uses quorum::election gets no signal: its `lost` fires. The next
@@ -318,6 +318,7 @@ fn wait_for_next_owner(owner: &Presence, end: Duration, context: &Context) -> Re
         match Session::open_to_inspect(&disk, context).and_then(|mut session| session.read()) {
             Ok(reading) => {
                 let holder = reading.state.reservation.and_then(|held| held.key);
+                let holder = holder.filter(|key| StopMark::decode(*key).is_none());
                 let is_new = holder.map(|key| key.to_string()) != owner.key;
                 match holder.and_then(KeyParts::decode).map(|parts| parts.node.0) {
                     Some(node) if node != owner.node => return Ok(node),

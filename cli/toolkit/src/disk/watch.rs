@@ -136,12 +136,12 @@ impl Watch {
 
     /// Identifies an event that recurs while an arbiter defends the disk, by its name and node.
     fn contest_step(&self, event: &EventKind) -> Option<(&'static str, u8)> {
-        let owner = KeyParts::decode(self.last.state.reservation?.key?)?;
+        let owner = KeyParts::attribute(self.last.state.reservation?.key?)?;
         let EventKind::Changed(difference) = event else {
             return None;
         };
         let subject = match difference {
-            Difference::Added(entry) | Difference::Removed(entry) => KeyParts::decode(entry.key)
+            Difference::Added(entry) | Difference::Removed(entry) => KeyParts::attribute(entry.key)
                 .filter(|key| key.cluster == owner.cluster && key.node != owner.node)?,
             Difference::Generation { .. } => owner,
             Difference::Holder { .. } => return None,

@@ -187,7 +187,7 @@ fn live_owner_warning(source: &location::Location, context: &Context) -> Option<
     let disk = Session::disk_arg(source.path.to_str()?.to_owned(), READ_TIMEOUT);
     let reading = Session::open_to_inspect(&disk, context).and_then(|mut session| session.read());
     let holder = match reading.ok()?.state.reservation?.key {
-        Some(key) => KeyParts::decode(key).map_or_else(
+        Some(key) => KeyParts::attribute(key).map_or_else(
             || format!("key {key}"),
             |parts| format!("node {} (key {key})", parts.node.0),
         ),

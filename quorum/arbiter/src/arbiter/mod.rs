@@ -94,7 +94,7 @@ use lineage_file::LineageFile;
 use log_reader::{ClaimedIncarnation, LogReader};
 use path::Path;
 use quorum_protocol::arbitration::{
-    Config, Control, KeyMarks, PathId, PathTraits, Setup, Stopped, check_times,
+    Config, Control, KeyMarks, PathId, PathTraits, Setup, StopMarks, Stopped, check_times,
 };
 use requests::Requests;
 use scsi::disk::Disk;
@@ -184,6 +184,8 @@ pub struct ContendOptions {
     pub keeps_disk_closed: bool,
     /// Whether a challenger that gives up lets the owner know, which takes up to one round.
     pub announces_withdrawal: bool,
+    /// What to do about stop marks. See also [`Arbiter::allow_stop_mark`].
+    pub stop_marks: StopMarks,
 }
 
 impl Default for ContendOptions {
@@ -196,6 +198,7 @@ impl Default for ContendOptions {
             outlasts_pauses: false,
             keeps_disk_closed: true,
             announces_withdrawal: false,
+            stop_marks: StopMarks::Ignored,
         }
     }
 }
@@ -384,6 +387,7 @@ impl Arbiter {
             outlasts_pauses: contend.outlasts_pauses,
             keeps_disk_closed: contend.keeps_disk_closed,
             announces_withdrawal: contend.announces_withdrawal,
+            stop_marks: contend.stop_marks,
             former_keys: host.former_keys,
             rehearses_changes: host.rehearses_changes,
         });

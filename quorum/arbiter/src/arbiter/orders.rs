@@ -36,6 +36,12 @@ impl Arbiter {
         self.requests.may_open.store(true, Ordering::Release);
     }
 
+    /// Lets a later [`Arbiter::release`] leave a stop mark, so that the next node starts its work
+    /// at once. Everything that this node did as the owner must have ended.
+    pub fn allow_stop_mark(&self) {
+        self.requests.may_mark.store(true, Ordering::Release);
+    }
+
     /// Makes a later [`Arbiter::release`] or [`Arbiter::park`] keep all nodes but `node` out, until
     /// that has taken the disk or has had time to. It has no effect under SCSI-2.
     pub fn name_successor(&self, node: u8) {

@@ -13,6 +13,7 @@ pub(super) struct Requests {
     fed_at: AtomicU64,
     pub(super) release: AtomicBool,
     pub(super) may_open: AtomicBool,
+    pub(super) may_mark: AtomicBool,
     /// The number of a newly named successor, or 0.
     pub(super) successor: AtomicU8,
     pub(super) park: AtomicBool,
@@ -45,12 +46,13 @@ impl Requests {
         let take = |flag: &AtomicBool| flag.swap(false, Ordering::AcqRel);
         let fed_at = Duration::from_nanos(self.fed_at.load(Ordering::Acquire));
         let marks = || KeyMarks::from_bits(self.marks.load(Ordering::Acquire));
-        // A client allows opening or names a successor before it gives up, so that is read first.
+        // A client says how it gives up before it does so, which is why that is read first.
         let (releases, parks) = (take(&self.release), take(&self.park));
         let successor = self.successor.swap(0, Ordering::AcqRel);
         let all = [
             (successor != 0).then_some(Request::NameSuccessor(NodeNumber(successor))),
             take(&self.may_open).then_some(Request::AllowOpening),
+            take(&self.may_mark).then_some(Request::AllowMark),
             take(&self.end_term).then_some(Request::EndTerm),
             take(&self.disk_was_reset).then_some(Request::DiskWasReset),
             take(&self.may_take).then_some(Request::AllowContending),

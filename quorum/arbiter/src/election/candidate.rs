@@ -14,7 +14,7 @@ use crate::lun::{Lun, LunReader};
 use crate::setup;
 use crate::setup::{ExpectedDisk, Guards, KnownDisks, LocalUse, SessionLocks, SharedContent};
 use qlog::OpenError;
-use quorum_protocol::arbitration::{Config, KeyParts, Mode, NodeNumber};
+use quorum_protocol::arbitration::{Config, KeyParts, Mode, NodeNumber, StopMarks};
 use quorum_protocol::times::Times;
 use scsi::disk::{Disk, Purpose, preview_arbiter};
 use scsi::reservation::Key;
@@ -166,6 +166,7 @@ impl Candidate {
             outlasts_pauses: false,
             keeps_disk_closed: true,
             announces_withdrawal: true,
+            stop_marks: StopMarks::Ignored,
         };
         let (reader, mut settings) = (log(lun.reader()), self.settings.clone());
         settings.wwid = setup::name_in_files(ready.disk(), &settings.runtime_dir);

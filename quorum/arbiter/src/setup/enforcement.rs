@@ -58,7 +58,7 @@ fn find_separate_reservations(paths: &mut [Path], config: &Config) -> Option<Def
 /// Returns the holder's key if that is of this cluster, and this node has no key.
 fn holding_peer(path: &mut [Path], config: &Config) -> Option<Key> {
     let state = read_state(path, OPEN_TIMEOUT).ok()?;
-    let mut keys = (state.registrations.iter()).filter_map(|one| KeyParts::decode(one.key));
+    let mut keys = (state.registrations.iter()).filter_map(|one| KeyParts::attribute(one.key));
     let holder = state.reservation?.key?;
     let is_peer = KeyParts::decode(holder)?.cluster == config.cluster;
     (is_peer && keys.all(|key| key.node != config.node)).then_some(holder)

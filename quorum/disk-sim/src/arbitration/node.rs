@@ -14,7 +14,7 @@ use crate::term::LatestTerm;
 use quorum_protocol::Instant;
 use quorum_protocol::arbitration::{
     Arbitration, ClusterTag, CommandId, Config, Control, Input, Lineage, Message, Order, PathId,
-    PathTraits, Step,
+    PathTraits, Step, StopMarks,
 };
 use scsi::reservation::{Key, Verb};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -71,6 +71,7 @@ pub(crate) struct Program {
     pub(crate) freeze_for: Option<Duration>,
     pub(crate) keeps_disk_closed: bool,
     pub(crate) announces_withdrawal: bool,
+    pub(crate) stop_marks: StopMarks,
     pub(crate) timed_changes: TimedChanges,
     pub(crate) path_traits: PathTraits,
 }
@@ -82,6 +83,7 @@ impl Program {
         freeze_for: None,
         keeps_disk_closed: false,
         announces_withdrawal: false,
+        stop_marks: StopMarks::Ignored,
         timed_changes: TimedChanges::Never,
         path_traits: PathTraits {
             may_grow: false,

@@ -185,6 +185,16 @@ impl Plan {
         (is_eligible && rng.chance(300)).then_some(rng)
     }
 
+    /// Returns the stream that decides which nodes use stop marks, if any do in this world. The
+    /// constant leaves out the regression seeds that are older than those marks.
+    pub(crate) fn stop_mark_stream(&self) -> Option<Rng> {
+        let mut rng = Rng(self.seed ^ 0x5700_05b7);
+        let is_eligible = self.mode == Mode::Persistent
+            && !self.has_log
+            && Guard::without_san().all(|guard| self.guards.stands(*guard));
+        (is_eligible && rng.chance(500)).then_some(rng)
+    }
+
     fn for_san(self) -> Self {
         let mut rng = Rng(self.seed ^ 0x05a0_0001);
         let times = if rng.chance(200) { MEDIUM } else { self.times };
@@ -373,6 +383,9 @@ impl fmt::Display for Plan {
         }
         if self.successor_stream().is_some() {
             write!(f, ", named successors")?;
+        }
+        if self.stop_mark_stream().is_some() {
+            write!(f, ", stop marks")?;
         }
         if self.no_abort && !self.lacks.abort {
             write!(f, ", PREEMPT without abort")?;

@@ -56,6 +56,9 @@ pub(crate) fn play(world: &mut World, plan: &Plan) {
     if let Some(rng) = plan.successor_stream() {
         world.draw_successors_from(rng);
     }
+    if let Some(rng) = plan.stop_mark_stream() {
+        world.draw_stop_marks_from(rng);
+    }
     if world.is_san {
         san_run::play(world, plan);
     } else {

@@ -7,6 +7,9 @@
 //! node N as=M [options]   adds a clone of node M
 //! node N announces        adds a node that announces its withdrawal
 //! node N rehearses        adds a node that times reservation changes
+//! node N marks            adds a node that leaves stop marks, and keeps the disk closed
+//! stop N                  stops N's command, and then its arbiter, as TERM does
+//! allow-mark N            N's client claims that it has stopped
 //! time-change N           asks N to time one now; `changes N` prints what it knows
 //! slow-changes D S        each reservation change takes D, for the span S
 //! move N                  gives N's running process new nexuses
@@ -39,7 +42,7 @@ use crate::arbitration::world::World;
 use crate::clock::Clock;
 use goldenscript::{Argument, Command};
 use quorum_protocol::arbitration::{
-    Arbitration, Config, Guards, Message, Mode, NodeNumber, Policy, Request,
+    Arbitration, Config, Guards, Message, Mode, NodeNumber, Policy, Request, StopMarks,
 };
 use quorum_protocol::times::Profile;
 use scsi::logical_unit::Behaviour;
@@ -204,6 +207,11 @@ impl ScriptedWorld {
                 let (now, request) = (world.now(), Message::Request(Request::TimeChange));
                 world.node(node).ok_or("no such node")?.post(now, request);
             }
+            "allow-mark" => {
+                let (now, request) = (world.now(), Message::Request(Request::AllowMark));
+                world.node(node).ok_or("no such node")?.post(now, request);
+            }
+            "stop" => world.ask_to_release(node),
             "pause" => world.pause(node),
             "resume" => world.resume(node),
             "park" => world.park(node),
@@ -259,7 +267,7 @@ impl ScriptedWorld {
 
     fn add(&mut self, command: &Command) -> Result<(), String> {
         let (mut config, rest) = config(command, self.guards)?;
-        let mut copy_of = None;
+        let (mut copy_of, mut marks) = (None, false);
         let (mut announces, mut timed_changes) = (false, TimedChanges::Never);
         for argument in rest {
             match argument {
@@ -268,6 +276,7 @@ impl ScriptedWorld {
                     copy_of = Some(number.map_err(|_| format!("not a node: {name}"))?);
                 }
                 Argument::Positional(word) if word == "announces" => announces = true,
+                Argument::Positional(word) if word == "marks" => marks = true,
                 Argument::Positional(word) if word == "rehearses" => {
                     timed_changes = TimedChanges::WhenIdle;
                 }
@@ -290,6 +299,10 @@ impl ScriptedWorld {
         if let Some(node) = self.world.node(number) {
             node.program.announces_withdrawal = announces;
             node.program.timed_changes = timed_changes;
+            if marks {
+                node.program.stop_marks = StopMarks::Watched;
+                node.program.keeps_disk_closed = true;
+            }
         }
         Ok(())
     }

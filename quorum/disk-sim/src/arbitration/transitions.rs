@@ -56,6 +56,7 @@ const PERSISTENT_TRANSITIONS: &[Transition] = &[
     (Stage::Noting, Stage::ReadingMark),
     (Stage::Noting, Stage::Waiting),
     (Stage::Noting, Stage::Looking),
+    (Stage::Noting, Stage::Taking),
     (Stage::Noting, Stage::Winning),
     (Stage::Noting, Stage::Leaving),
     (Stage::ReadingMark, Stage::Waiting),

@@ -36,5 +36,8 @@ turns! {
     KeptClosed => "a stopped node keeps the disk closed",
     RivalKeptOut => "hand-over: a rival of the successor is kept out",
     WithdrawalAnnounced => "hand-over: a challenger announces its withdrawal",
+    MarkLeft => "stop mark: an owner swaps its key",
+    MarkTaken => "stop mark: a node takes the disk at once",
+    MarkChallenged => "stop mark: a node takes the disk after its wait",
     BatchResumed => "election: a batch continues after a lost write",
 }

@@ -2,7 +2,7 @@
 //! timelines.
 
 use quorum_protocol::arbitration::{
-    ClusterTag, Event, KeyParts, NodeNumber, Output, Refused, Stopped,
+    ClusterTag, Event, KeyParts, NodeNumber, Output, Refused, StopMark, Stopped,
 };
 use scsi::reservation::{
     Answer, Attention, Key, Registration, Reply, Reservation, ReservationType, Verb,
@@ -32,8 +32,16 @@ pub fn key(word: &str) -> Result<Key, String> {
     .encode())
 }
 
-/// Formats a key in the syntax of [`key`].
+/// Formats a key in the syntax of [`key`], or a stop mark with its owner and successor.
 pub(crate) fn key_word(key: Key) -> String {
+    if let Some(mark) = StopMark::decode(key).filter(|mark| mark.cluster == CLUSTER) {
+        let successor = mark.successor.map(|node| node.0.to_string());
+        return format!(
+            "mark({}>{})",
+            mark.owner.0,
+            successor.as_deref().unwrap_or("any")
+        );
+    }
     match KeyParts::decode(key) {
         Some(parts) if parts.cluster == CLUSTER => format!("{}.{}", parts.node.0, parts.serial),
         Some(_) | None => format!("x{:x}", key.get()),

@@ -223,6 +223,40 @@ const GUARD_SCRIPTS: &[(Guard, &str)] = &[
     ),
 ];
 
+/// The guards of stop marks. Without each, its script must show this.
+const STOP_MARK_SCRIPTS: &[(Guard, &str, &str)] = &[
+    (
+        Guard::MarkFollowsStop,
+        "a_release_without_a_stop_leaves_no_mark",
+        "leaves a stop mark while its command runs",
+    ),
+    (
+        Guard::MarkFollowsSettle,
+        "a_holder_that_has_not_settled_leaves_no_mark",
+        "under which it has not settled",
+    ),
+    (
+        Guard::RetakeLeavesNoMark,
+        "an_owner_that_took_the_disk_again_leaves_no_mark",
+        "OWNER by 3.2",
+    ),
+    (
+        Guard::MarkStaysInPlace,
+        "a_waiting_node_takes_a_marked_disk_at_once",
+        "released\nheld by nobody",
+    ),
+    (
+        Guard::MarkNamesTaker,
+        "only_the_named_successor_takes_the_disk_at_once",
+        "after the GOOD of its REGISTER",
+    ),
+    (
+        Guard::MarkAdmitsNoOldWrites,
+        "a_mark_of_its_own_number_does_not_admit_a_hosts_old_writes",
+        "REGISTER none -> 1.1",
+    ),
+];
+
 fn read_script(script: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("testscripts/arbitration")
@@ -257,6 +291,18 @@ fn every_guard_is_detected_by_a_script_when_disabled() {
     assert!(unnoticed.is_empty(), "{}", unnoticed.join("\n"));
 }
 
+#[test]
+fn every_guard_of_stop_marks_prevents_its_harm() {
+    for guard in Guard::of_stop_marks() {
+        let row = STOP_MARK_SCRIPTS.iter().find(|(named, ..)| named == guard);
+        let (_, script, harm) = row.unwrap_or_else(|| panic!("{guard:?} has no script"));
+        let text = read_script(&format!("stop_marks/{script}"));
+        assert!(!text.contains(harm), "{script}");
+        let (Ok(output) | Err(output)) = run_script(Guards::all_but(*guard), &text);
+        assert!(output.contains(harm), "without {guard:?}:\n{output}");
+    }
+}
+
 /// Checks the rule stated in `guards.rs`: each state machine consults a guard in exactly one place.
 #[test]
 fn every_guard_is_consulted() {
@@ -265,7 +311,7 @@ fn every_guard_is_consulted() {
         &Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/src/arbitration"),
         &mut source,
     );
-    for guard in Guard::without_san() {
+    for guard in Guard::without_san().chain(Guard::of_stop_marks()) {
         let uses = source.matches(&format!("Guard::{})", guard.name())).count();
         // Both arbitration state machines use the barrier guard. Every other guard is used once.
         let places = if *guard == Guard::BarrierBeforeHeld {

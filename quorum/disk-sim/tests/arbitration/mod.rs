@@ -6,7 +6,7 @@ mod script;
 mod single_machine;
 mod twins;
 
-use quorum_protocol::arbitration::{Config, PathTraits, Setup};
+use quorum_protocol::arbitration::{Config, PathTraits, Setup, StopMarks};
 
 /// Returns a setup without any option, to which a test adds those that it is about.
 const fn plain_setup(config: Config) -> Setup {
@@ -25,6 +25,7 @@ const fn plain_setup(config: Config) -> Setup {
         outlasts_pauses: false,
         keeps_disk_closed: false,
         announces_withdrawal: false,
+        stop_marks: StopMarks::Ignored,
         former_keys: Vec::new(),
         rehearses_changes: false,
     }

@@ -32,7 +32,8 @@ use quorum_disk_sim::arbitration::disk::{Disk, Nexus};
 use quorum_disk_sim::arbitration::script::config;
 use quorum_disk_sim::arbitration::words::{attention, duration, key, kind, ms, output_word};
 use quorum_protocol::arbitration::{
-    Arbitration, CommandId, Guards, Input, Output, ParkedMark, PathId, PathReport, Status,
+    Arbitration, CommandId, Guards, Input, Lineage, Output, ParkedMark, PathId, PathReport, Status,
+    StopMarks,
 };
 use quorum_protocol::{Instant, Machine as _};
 use scsi::reservation::{
@@ -65,6 +66,10 @@ impl SingleMachine {
                 "in-line" => setup.stands_in_line = true,
                 "confuses-sessions" => setup.path_traits.confuses_sessions = true,
                 "keeps-closed" => setup.keeps_disk_closed = true,
+                "marks" => setup.stop_marks = StopMarks::Watched,
+                "old-writes" => {
+                    (setup.has_old_writes, setup.lineage) = (true, Some(Lineage::default()));
+                }
                 "no-serials" => serials = (0, 0),
                 unknown => return Err(format!("unknown argument {unknown}")),
             }

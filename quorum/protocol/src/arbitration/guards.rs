@@ -174,17 +174,36 @@ crate::guards! {
     ChallengerWatches,
     /// A challenger defers again only after it has seen the holder defend the disk.
     DefersOnce,
+
+    // Stop marks. From here on, see `Guard::of_stop_marks`.
+    /// An owner leaves a mark only if its client has stopped all work.
+    MarkFollowsStop,
+    /// A node leaves a mark only after the settle time, when all earlier owners have stopped.
+    MarkFollowsSettle,
+    /// A term that has taken the disk again after a power loss leaves no mark.
+    RetakeLeavesNoMark,
+    /// A mark for any node is not released, even on a disk that was found free.
+    MarkStaysInPlace,
+    /// A mark that names a successor spares no other node the challenge wait.
+    MarkNamesTaker,
+    /// A mark with this node's number, which may be a twin's, does not let old writes in.
+    MarkAdmitsNoOldWrites,
 }
 
 impl Guard {
     /// Returns whether only the faults of a SAN, such as pauses, show that this guard is missing.
     #[must_use]
     pub fn needs_san(self) -> bool {
-        self >= Self::DiskStaysClosed
+        (Self::DiskStaysClosed..Self::MarkFollowsStop).contains(&self)
+    }
+
+    /// Returns the guards that matter only to nodes that use stop marks.
+    pub fn of_stop_marks() -> impl Iterator<Item = &'static Self> {
+        (Self::ALL.iter()).filter(|guard| **guard >= Self::MarkFollowsStop)
     }
 
     /// Returns the guards that the faults of a plain disk put to the test.
     pub fn without_san() -> impl Iterator<Item = &'static Self> {
-        Self::ALL.iter().filter(|guard| !guard.needs_san())
+        (Self::ALL.iter()).filter(|guard| **guard < Self::DiskStaysClosed)
     }
 }

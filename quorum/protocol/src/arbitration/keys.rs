@@ -14,7 +14,8 @@
 //! * The **serial** makes every key unique, so that a delayed REGISTER cannot be mistaken for a key
 //!   that survived the wait, nor a restarted holder for the one that was challenged.
 //!
-//! In a cluster the three lowest bits of the serial also describe the node: see [`KeyMarks`].
+//! In a cluster the three lowest bits of the serial also describe the node: see [`KeyMarks`]. A key
+//! with the node number 0 is a [`super::StopMark`].
 //!
 //! Invariants: each key is issued once; a serial that would give a key seen on the disk is skipped.
 

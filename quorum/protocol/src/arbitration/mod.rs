@@ -16,6 +16,7 @@
 //! | whether a takeover would work | `rehearsal`, `persistent::timed_change` |
 //! | giving a log other times | `retime` |
 //! | a hand-over to a named node | `persistent::successor`, `persistent::withdrawal` |
+//! | a hand-over without a log | `persistent::marking`, `stop_mark` |
 //! | a machine's options | `setup` |
 //! | what an arbiter decides around its machine | `control` |
 //!
@@ -53,6 +54,7 @@ pub mod retime;
 mod setup;
 mod spc2;
 mod stage;
+mod stop_mark;
 mod term;
 
 pub use crate::ids::{ClusterTag, Mode, NodeNumber};
@@ -70,6 +72,7 @@ pub use paths::{PathReport, Rivals};
 pub use persistent::is_mark_for;
 pub use setup::{PathTraits, Setup};
 pub use stage::Stage;
+pub use stop_mark::{StopMark, StopMarks};
 pub use term::Succession;
 
 use crate::Instant;

@@ -2,7 +2,7 @@
 
 use super::persistent::Persistent;
 use super::spc2::Spc2;
-use super::{Arbitration, Config, KeyMarks, Lineage, Machine, Mode};
+use super::{Arbitration, Config, KeyMarks, Lineage, Machine, Mode, StopMarks};
 use scsi::reservation::Key;
 
 /// Every option of a machine, and every fact that it needs about its host.
@@ -37,6 +37,9 @@ pub struct Setup {
     /// Whether a challenger that gives up shows the owner a canary first, so that the owner no
     /// longer counts it as waiting. That delays the stop by up to one round.
     pub announces_withdrawal: bool,
+    /// What the machine does about stop marks. An owner leaves one only after
+    /// [`super::Request::AllowMark`].
+    pub stop_marks: StopMarks,
     /// Keys that count as this cluster's although their tag is another. The machine replaces or
     /// preempts them after its own challenge wait, so their owners must never lead.
     pub former_keys: Vec<Key>,
@@ -88,6 +91,7 @@ impl Setup {
             outlasts_pauses: false,
             keeps_disk_closed: false,
             announces_withdrawal: false,
+            stop_marks: StopMarks::Ignored,
             former_keys: Vec::new(),
             rehearses_changes: false,
         }

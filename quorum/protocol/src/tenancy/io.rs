@@ -218,7 +218,8 @@ pub enum Output {
     Fence,
     /// Kill the keeper process, which also kills the command.
     KillKeeper,
-    /// Make the arbiter release the disk or stop contending.
+    /// Make the arbiter release the disk or stop contending. See also
+    /// [`Tenancy::allows_stop_mark`](super::Tenancy::allows_stop_mark).
     Release,
     /// Make the arbiter stop but keep the reservation. The hand-over marker has already been
     /// written.

@@ -26,6 +26,7 @@
 //! * The disk is released only when the command is gone, nothing is mounted, and no operation on
 //!   the disk is pending.
 //! * The hand-over mark is sent only by an owner that still holds the disk, and cannot be undone.
+//! * A stop mark is allowed only if this machine has seen all work end.
 //! * A loss is handled once, and every wait has a timeout.
 
 mod command;
@@ -79,6 +80,8 @@ struct Log {
     /// Whether the hand-over marker has been written. If so, the next node takes the disk as soon
     /// as it has read the log.
     marked: bool,
+    /// Whether an operation on the log has timed out, and may still be running.
+    has_hung: bool,
 }
 
 /// A hand-over marker in flight.
@@ -111,6 +114,8 @@ pub struct Tenancy {
     /// Whether the arbiter has reported ownership. The command's prerequisites may still be
     /// missing.
     is_owner: bool,
+    /// Whether the planned work has begun.
+    has_worked: bool,
     owned_since: Option<Instant>,
     mount: MountState,
     log: Log,
@@ -141,6 +146,7 @@ impl Tenancy {
             outbox: VecDeque::new(),
             phase: Phase::Contending,
             is_owner: false,
+            has_worked: false,
             owned_since: None,
             mount: MountState::Unmounted,
             log: Log::default(),

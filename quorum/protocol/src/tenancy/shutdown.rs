@@ -33,6 +33,10 @@ impl Tenancy {
         if self.mount == MountState::Mounting || self.log.claims > 0 {
             return self.start_hang_timeout();
         }
+        // A claim that was given up has returned after all.
+        if self.mount == MountState::Unmounting {
+            return;
+        }
         self.clear_hang_timeout();
         if self.mount == MountState::Mounted {
             // Unmounting closes the log. If closing fails, the next owner only has to read a little
@@ -52,7 +56,22 @@ impl Tenancy {
         }
     }
 
+    /// Returns whether the [`Output::Release`] that was just issued may leave a stop mark.
+    ///
+    /// An owner with neither a command nor a mount does not know who relies on it, or whether they
+    /// have stopped. One whose log could have taken a mark releases only after that log has failed.
+    #[must_use]
+    pub fn allows_stop_mark(&self) -> bool {
+        let knows_all_work = self.plan.mounts || self.plan.command && self.plan.log.is_none();
+        let has_stopped = self.phase == Phase::Releasing
+            && self.mount == MountState::Unmounted
+            && !self.has_work()
+            && !self.log.has_hung;
+        self.plan.reads_marks && self.has_worked && knows_all_work && has_stopped
+    }
+
     pub(super) fn on_unmounted(&mut self, error: Option<String>) {
+        self.clear_hang_timeout();
         let still_mounted = error.is_some();
         self.mount = if still_mounted {
             MountState::Mounted
@@ -242,8 +261,14 @@ impl Tenancy {
         if self.phase == Phase::Releasing && only_the_log && !self.right.is_lost() {
             self.push(Output::ReportLogHangs);
             (self.log.claims, self.log.mark) = (0, None);
+            self.log.has_hung = true;
             self.drop_log();
-            return self.push(Output::Release);
+            self.continue_release();
+            // Whatever blocks the log may block the file system too.
+            if self.mount == MountState::Unmounting {
+                self.start_hang_timeout();
+            }
+            return;
         }
         self.push(Output::ReportAllHangs);
         if let Some((at, lost)) = self.log.mark.take().and_then(|mark| mark.lost) {

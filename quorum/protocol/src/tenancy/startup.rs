@@ -141,6 +141,7 @@ impl Tenancy {
             return; // The disk is being retaken; an input will follow.
         }
         self.phase = Phase::Owning;
+        self.has_worked = true;
         self.owned_since = Some(self.now);
         if self.plan.command {
             self.start_command();

@@ -11,7 +11,7 @@ use super::transitions::NodeRole;
 use quorum_core::Instant;
 use quorum_core::arbitration::{
     ClusterTag, Config, Event, KeyMarks, Lineage, Message, NodeNumber, Order, PathTraits, Refused,
-    Request, Setup, Stopped,
+    Request, Setup, StopMarks, Stopped,
 };
 use quorum_core::disks::manager::{
     ArbiterOrder, Contention, Hold, Slot, SlotEvent, SlotTransition, Step,
@@ -190,6 +190,7 @@ impl World {
             outlasts_pauses: false,
             keeps_disk_closed: self.san.mistake != Some(SanMistake::AlwaysReleases),
             announces_withdrawal: false,
+            stop_marks: StopMarks::Ignored,
             former_keys: Vec::new(),
             rehearses_changes: true,
         }

@@ -145,7 +145,7 @@ pub(super) fn remote_holder(disk: &Disk, state: &PersistentState) -> Option<Node
         disk.paths.iter().any(|path| may_cover(path, &entry))
     };
     let mut entries = state.registrations.iter().filter(|one| one.key == key);
-    (!entries.any(may_be_local)).then_some(KeyParts::decode(key)?.node)
+    (!entries.any(may_be_local)).then_some(KeyParts::attribute(key)?.node)
 }
 
 fn is_claimed(root: &Root) -> bool {

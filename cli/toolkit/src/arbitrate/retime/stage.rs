@@ -22,7 +22,7 @@ use quorum_arbiter::setup::{
     settings,
 };
 use quorum_protocol::arbitration::retime::{Action, Retime, Stage};
-use quorum_protocol::arbitration::{Config, Mode, Policy, Refused, Stopped};
+use quorum_protocol::arbitration::{Config, Mode, Policy, Refused, StopMarks, Stopped};
 use scsi::disk::Options;
 use scsi::reservation::Verb;
 use std::collections::BTreeSet;
@@ -173,6 +173,7 @@ fn start(
         outlasts_pauses: false,
         keeps_disk_closed: true,
         announces_withdrawal: false,
+        stop_marks: StopMarks::Honoured,
     };
     let arbiter = ready.contend(log.lun(), Some(log.reader()), settings, options);
     Ok(arbiter.map(|arbiter| Contender {

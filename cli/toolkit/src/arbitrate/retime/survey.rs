@@ -163,7 +163,7 @@ impl Subject {
         let host = quorum_arbiter::host::host_files();
         let default = DefaultNode::of(disk, host.as_deref()).number;
         let keys = survey.state.registrations.iter();
-        known.extend(keys.filter_map(|one| Some(u32::from(KeyParts::decode(one.key)?.node.0))));
+        known.extend(keys.filter_map(|one| Some(u32::from(KeyParts::attribute(one.key)?.node.0))));
         let mut next = "pass --node with the number of this host's contender".to_owned();
         if !self.is_election() {
             if mode == Mode::Spc2 || known.contains(&u32::from(default.0)) {

@@ -68,6 +68,9 @@ impl Session<'_> {
                 self.command.iter().for_each(SupervisedCommand::kill_keeper);
             }
             Output::Release => {
+                if self.tenancy.allows_stop_mark() {
+                    self.arbiter.allow_stop_mark();
+                }
                 self.release();
                 self.show_wait_for_successor();
             }

@@ -50,7 +50,7 @@ impl Session<'_> {
         let holder = self
             .history
             .holder
-            .and_then(|held| KeyParts::decode(held.key?));
+            .and_then(|held| KeyParts::attribute(held.key?));
         matches!(why, Stopped::Withdrawn)
             && holder.is_some_and(|key| key.cluster == self.cluster && key.node.0 == self.node)
     }
@@ -73,10 +73,16 @@ impl Session<'_> {
             self.manager.set_status("stopped; the disk stays reserved");
             *kept_reserved = true;
             if matches!(why, Stopped::Released { .. } | Stopped::Withdrawn) {
+                let outlook = match (self.history.has_left_mark, self.successor) {
+                    (true, None) => " under a stop mark; the next node takes it at once",
+                    (true, Some(_)) | (false, _) => {
+                        ", because an earlier owner may still have queued writes; the next node \
+                         takes it as usual"
+                    }
+                };
                 *words = format!(
-                    "the disk stays reserved, because an earlier owner may still have queued \
-                     writes; the next node takes it as usual, and `qctl disk show {}` explains how \
-                     to free it",
+                    "the disk stays reserved{outlook}, and `qctl disk show {}` explains how to \
+                     free it",
                     quoted(&self.args.disk)
                 );
             }

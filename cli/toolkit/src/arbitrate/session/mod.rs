@@ -70,7 +70,9 @@ use quorum_arbiter::keeper::guard::Guard;
 use quorum_arbiter::keeper::{CommandUpdate, DEADLINE_EXPIRED_ERRNO, SupervisedCommand};
 use quorum_arbiter::log::{LogError, ParkError};
 use quorum_arbiter::rehearsal::{Takeover, Update};
-use quorum_protocol::arbitration::{ClusterTag, Event, KeyParts, Mode, Refused, Stopped};
+use quorum_protocol::arbitration::{
+    ClusterTag, Event, KeyParts, Mode, Refused, StopMark, StopMarks, Stopped,
+};
 use quorum_protocol::tenancy::{Input, LogPlace, Setup as TenancySetup, Tenancy};
 use quorum_protocol::times::Times;
 use quorum_protocol::{Instant, Machine as _};
@@ -187,6 +189,8 @@ struct History {
     thaw_obstacle: Option<Failure>,
     /// The other nodes of this cluster that had a key when this node first read the disk's state.
     registered_peers: BTreeSet<u8>,
+    /// Whether this node has swapped its key for a stop mark.
+    has_left_mark: bool,
     /// Whether the last claim of the log failed in a read or a write.
     has_claim_io_failed: bool,
     /// Whether that claim has found another node's, although this node holds the disk.
@@ -248,6 +252,12 @@ pub(super) fn run(
         outlasts_pauses: args.freeze_for.is_some(),
         keeps_disk_closed: true,
         announces_withdrawal: true,
+        // An owner with a mount closes its log, and does not park it.
+        stop_marks: if args.log.is_none() || args.mount.is_some() {
+            StopMarks::Watched
+        } else {
+            StopMarks::Honoured
+        },
     };
     let warning = closed::warning_for_mount(args, config.mode);
     let runtime_dir = setup.settings.runtime_dir.clone();
@@ -492,6 +502,9 @@ impl Session<'_> {
                 self.history.clean_rounds += 1;
                 self.step(Input::Held);
             }
+            Event::Registered { key, .. } => {
+                self.history.has_left_mark |= StopMark::decode(*key).is_some();
+            }
             Event::Retaken { .. } => self.step(Input::Retaken),
             Event::Owner { .. } => {
                 self.report_protection();
@@ -506,7 +519,7 @@ impl Session<'_> {
             Event::Found { registrations, .. } => {
                 let keys = registrations
                     .iter()
-                    .filter_map(|it| KeyParts::decode(it.key));
+                    .filter_map(|it| KeyParts::attribute(it.key));
                 let peers = keys.filter(|it| it.cluster == self.cluster && it.node.0 != self.node);
                 self.history.registered_peers = peers.map(|it| it.node.0).collect();
             }

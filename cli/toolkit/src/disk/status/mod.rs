@@ -4,7 +4,7 @@ mod observation;
 
 use super::held::format_nodes;
 use super::session::{DiskArg, DiskInfo, Reading, Session};
-use super::{json, view};
+use super::{freeing, json, view};
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::{HEALTHY_STYLE, Report, WARNING_STYLE};
 use crate::common::{Context, clock};
@@ -25,9 +25,9 @@ const READ_INTERVAL: Duration = Duration::from_millis(25);
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
 Only reads. The owner is alive if it is seen to remove a waiting host's key or
-to write its log, and has stopped if it has parked the disk. Otherwise nothing
-shows whether it runs. Exits with 0 for a live owner with a waiting host, and
-otherwise with 36. For a cluster, use `qctl status`.
+to write its log, and has stopped if it has left a mark in its key or its log.
+Otherwise nothing shows whether it runs. Exits with 0 for a live owner with a
+waiting host, and otherwise with 36. For a cluster, use `qctl status`.
 
 Examples:
   qctl disk status /dev/mapper/quorum
@@ -55,7 +55,7 @@ impl Args {
         let (first_root, first_end) = (root(), end_of_log());
         let until = clock::since_boot() + self.span;
         while !seen.is_complete()
-            && !is_parked(first_root.as_ref(), &seen)
+            && !has_stopped(first_root.as_ref(), &seen)
             && clock::since_boot() < until
         {
             std::thread::sleep(READ_INTERVAL);
@@ -69,7 +69,7 @@ impl Args {
         let state = match seen.owner() {
             None if is_reserved => State::Foreign,
             None => State::Free,
-            Some(_) if is_parked(root().as_ref(), &seen) => State::Stopped,
+            Some(_) if has_stopped(root().as_ref(), &seen) => State::Stopped,
             Some(_) if seen.has_defended() || first_end.is_some_and(has_written) => State::Alive,
             Some(_) => State::Unknown,
         };
@@ -92,9 +92,9 @@ fn keys_of(reading: &Reading) -> Vec<Key> {
     reading.entries().map(|(entry, _)| entry.key).collect()
 }
 
-fn is_parked(root: Option<&Root>, seen: &Observation) -> bool {
-    root.zip(seen.holder)
-        .is_some_and(|(root, key)| super::freeing::has_parked(root, key))
+fn has_stopped(root: Option<&Root>, seen: &Observation) -> bool {
+    seen.holder
+        .is_some_and(|key| freeing::has_stopped(root, key))
 }
 
 /// What is known about the disk's holder.
@@ -103,7 +103,7 @@ fn is_parked(root: Option<&Root>, seen: &Observation) -> bool {
 enum State {
     /// It was seen to remove a key or to write its log.
     Alive,
-    /// It has stopped, and has parked the disk.
+    /// It has stopped, and has left a mark in its key or its log.
     Stopped,
     /// It was seen to do nothing.
     Unknown,
@@ -149,12 +149,11 @@ impl Report for Status {
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
         view::write_disk_heading(page, &self.about)?;
+        let outlook = self.seen.holder.map(freeing::describe_outlook);
+        let stopped = format!("stopped; {}", outlook.unwrap_or_default());
         let (paint, words) = match self.state {
             State::Alive => (HEALTHY_STYLE, "alive"),
-            State::Stopped => (
-                WARNING_STYLE,
-                "stopped; the next host takes the disk at once",
-            ),
+            State::Stopped => (WARNING_STYLE, &*stopped),
             State::Unknown => (
                 WARNING_STYLE,
                 "unknown whether it runs; `qctl disk held` on that host shows it",

@@ -42,7 +42,10 @@ impl Observation {
         };
         for &key in keys {
             let is_rival = |it: &KeyParts| it.cluster == owner.cluster && it.node != owner.node;
-            let Some(node) = KeyParts::decode(key).filter(is_rival).map(|it| it.node.0) else {
+            let Some(node) = KeyParts::attribute(key)
+                .filter(is_rival)
+                .map(|it| it.node.0)
+            else {
                 continue;
             };
             if is_canary(key) {
@@ -57,7 +60,7 @@ impl Observation {
 
     /// Returns the holder, if it is a `qctl` node.
     pub(super) fn owner(&self) -> Option<KeyParts> {
-        KeyParts::decode(self.holder?)
+        KeyParts::attribute(self.holder?)
     }
 
     /// Returns whether the owner has been seen to remove a key.

@@ -1,7 +1,7 @@
 //! The published formats of reservation keys.
 
 use crate::disk::admission::TEMPORARY_KEY_PREFIX;
-use quorum_protocol::arbitration::KeyParts;
+use quorum_protocol::arbitration::{KeyParts, StopMark};
 use scsi::reservation::Key;
 use std::fmt;
 
@@ -87,6 +87,9 @@ impl fmt::Display for KeyFormat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("looks like ")?;
         match self {
+            Self::Arbiter(parts) if let Some(mark) = StopMark::decode(parts.encode()) => {
+                write!(f, "qctl, {mark}")
+            }
             Self::Arbiter(KeyParts {
                 cluster,
                 node,

@@ -84,7 +84,7 @@ fn expect_admission(
     let mut keys = before
         .registrations
         .iter()
-        .filter_map(|entry| KeyParts::decode(entry.key));
+        .filter_map(|entry| KeyParts::attribute(entry.key));
     if keys.any(|key| key.node == node) || state(path)? != before {
         return Err(inconclusive("nodes are registered to contend for it"));
     }

@@ -7,6 +7,7 @@
 //! * [`acknowledged`]: no acknowledged record is lost when the owner changes.
 //! * [`self_stop`]: no owner continues after its proof expires.
 //! * [`takes`]: a node never takes the disk instantly, on a guess, or against policy.
+//! * [`stop_marks`]: only an owner that has stopped says so, and no term runs under its key again.
 //! * [`earlier_owners`]: a new owner knows the latest possible time of an earlier owner's proof.
 //! * [`terms`]: a term's events are truthful about the reservation, the barrier and feeding.
 //! * [`progress`]: once faults end, a node owns the disk within the solver's time limit.
@@ -24,6 +25,7 @@ pub mod one_owner;
 pub mod own_key;
 pub mod progress;
 pub mod self_stop;
+pub mod stop_marks;
 pub(crate) mod survival;
 pub mod takes;
 pub mod terms;
@@ -115,6 +117,8 @@ pub struct Checkers {
     pub acknowledged: acknowledged::Acknowledged,
     /// See [`self_stop`].
     pub self_stop: self_stop::SelfStop,
+    /// See [`stop_marks`].
+    pub stop_marks: stop_marks::StopMarkLedger,
     /// See [`earlier_owners`].
     pub earlier_owners: earlier_owners::EarlierOwners,
 }

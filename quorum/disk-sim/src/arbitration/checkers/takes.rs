@@ -5,16 +5,17 @@
 //! machine decides:
 //! * Without the operator's permission, a node does not register on a disk that has foreign keys,
 //!   cannot keep reservations through a power loss, or has a holder that must not be preempted.
-//! * PREEMPT and RESERVE require either a full wait after the last REGISTER returned GOOD, or a
-//!   parked mark that names the holder. They also require a read that shows the node's own key, the
-//!   noted holder, and no foreign key. Foreign keys beside a holder of this cluster do not count.
+//! * PREEMPT and RESERVE require either a full wait after the last REGISTER returned GOOD, a parked
+//!   mark that names the holder, or a holder that is a [true stop mark](super::stop_marks) for this
+//!   node. They also require a read that shows the node's own key, the noted holder, and no foreign
+//!   key. Foreign keys beside a holder of this cluster do not count.
 //! * An owner retakes its disk only after a reset, never after a preemption, and only if the epoch
 //!   is still its own.
 //! * Under SCSI-2, RESERVE requires a full wait with no conflict, reset, polling gap or unanswered
 //!   poll.
 
 use quorum_protocol::Instant;
-use quorum_protocol::arbitration::{ClusterTag, Config, KeyOwner, ParkedMark, is_canary};
+use quorum_protocol::arbitration::{Config, KeyOwner, ParkedMark, is_canary};
 use scsi::reservation::{
     Answer, Attention, AttentionKind, Exchange, Key, PersistentState, Reply, Support, Verb,
 };
@@ -178,6 +179,11 @@ impl ObservedCommands {
         self.mark.is_some() && self.noted_holder == Some(self.mark)
     }
 
+    /// Returns the holder that the node has noted since its last REGISTER.
+    pub(crate) fn noted(&self) -> Option<Key> {
+        self.noted_holder.flatten()
+    }
+
     /// Returns the key registered since the node began to contend.
     #[must_use]
     pub fn key(&self) -> Option<Key> {
@@ -227,7 +233,11 @@ impl ObservedCommands {
     ///
     /// # Errors
     /// Fails if the node is not allowed to register.
-    pub(crate) fn check_first_register(&self, config: &Config) -> Result<(), String> {
+    pub(crate) fn check_first_register(
+        &self,
+        config: &Config,
+        own_marks: &[Key],
+    ) -> Result<(), String> {
         let policy = config.policy;
         let Some(observed) = &self.observed else {
             return Err("registers without a look".into());
@@ -238,9 +248,7 @@ impl ObservedCommands {
         if self.aptpl_incapable && !policy.accept_no_aptpl {
             return Err("registers on a disk that forgets reservations".into());
         }
-        let by_other = observed
-            .holder
-            .is_some_and(|key| KeyOwner::of(key, config.cluster, config.node) != KeyOwner::OwnNode);
+        let by_other = (observed.holder).is_some_and(|key| !is_own(key, config, own_marks));
         if by_other && policy.no_preempt {
             return Err("registers on a disk that is held, and must not preempt".into());
         }
@@ -257,6 +265,7 @@ impl ObservedCommands {
         now: Instant,
         key: Key,
         victim: Option<Key>,
+        is_true_stop_mark: bool,
     ) -> Result<(), String> {
         let (Some(observed), Some((since, registered))) = (&self.observed, self.registered) else {
             return Err("takes without a look".into());
@@ -275,7 +284,7 @@ impl ObservedCommands {
                 "takes without having read that the reservation survives a power loss".into(),
             );
         }
-        let parked = victim.is_some() && self.mark == victim;
+        let parked = victim.is_some() && (self.mark == victim || is_true_stop_mark);
         let waited = now.saturating_since(since);
         if !parked && !config.policy.others_are_down && waited < config.times.challenge_wait {
             return Err(format!("takes {waited:?} after the GOOD of its REGISTER"));
@@ -327,18 +336,21 @@ impl ObservedCommands {
 
     /// Returns whether the node's key was removed by a holder with the same node number.
     #[must_use]
-    pub(crate) fn lost_to_a_copy(&self, cluster: ClusterTag, config: &Config) -> bool {
+    pub(crate) fn lost_to_a_copy(&self, config: &Config, own_marks: &[Key]) -> bool {
         let Some((_, own)) = self.registered else {
             return false;
         };
         self.observed.as_ref().is_some_and(|observed| {
             !observed.keys.contains(&own)
                 && self.noted_holder == Some(observed.holder)
-                && observed.holder.is_some_and(|key| {
-                    key != own && KeyOwner::of(key, cluster, config.node) == KeyOwner::OwnNode
-                })
+                && (observed.holder).is_some_and(|key| key != own && is_own(key, config, own_marks))
         })
     }
+}
+
+/// Returns whether `key` was registered under the node's number.
+fn is_own(key: Key, config: &Config, own_marks: &[Key]) -> bool {
+    KeyOwner::of(key, config.cluster, config.node) == KeyOwner::OwnNode || own_marks.contains(&key)
 }
 
 #[cfg(test)]
@@ -389,14 +401,20 @@ mod tests {
         let read = |state: &PersistentState| Answer::Done(Reply::State(state.clone())).into();
         seen.answered(&config, at(1), at(1), &Verb::ReadState, &read(&state));
         let wait = config.times.challenge_wait;
-        assert!(seen.check_take(&config, at(0) + wait, own, None).is_ok());
         assert!(
-            seen.check_take(&config, at(0) + wait / 2, own, None)
+            seen.check_take(&config, at(0) + wait, own, None, false)
+                .is_ok()
+        );
+        assert!(
+            seen.check_take(&config, at(0) + wait / 2, own, None, false)
                 .is_err()
         );
         state.registrations.clear();
         seen.answered(&config, at(2), at(2), &Verb::ReadState, &read(&state));
-        assert!(seen.check_take(&config, at(0) + wait, own, None).is_err());
+        assert!(
+            seen.check_take(&config, at(0) + wait, own, None, false)
+                .is_err()
+        );
     }
 
     #[test]

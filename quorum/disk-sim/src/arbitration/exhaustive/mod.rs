@@ -40,7 +40,7 @@ mod traffic;
 use crate::arbitration::words::CLUSTER;
 use quorum_protocol::arbitration::{
     Arbitration, CommandId, Config, Event, Guards, Input, Mode, NodeNumber, Output, PathTraits,
-    Setup, Stage, Stopped,
+    Setup, Stage, StopMarks, Stopped,
 };
 use quorum_protocol::times::Times;
 use quorum_protocol::{Instant, Machine as _};
@@ -507,6 +507,7 @@ impl World {
             outlasts_pauses: false,
             keeps_disk_closed: false,
             announces_withdrawal: false,
+            stop_marks: StopMarks::Ignored,
             former_keys: Vec::new(),
             rehearses_changes: false,
         };

@@ -32,6 +32,7 @@ impl World {
             outlasts_pauses: freezes,
             keeps_disk_closed: program.keeps_disk_closed,
             announces_withdrawal: program.announces_withdrawal,
+            stop_marks: program.stop_marks,
             former_keys: node.seen.former_keys.clone(),
             rehearses_changes: program.timed_changes != TimedChanges::Never,
         });

@@ -29,8 +29,10 @@ impl World {
                 self.on_disk_held(index, *key);
                 self.send_to_tenancy(index, Input::Held);
             }
-            Event::Owner { .. } => {
+            Event::Owner { key } => {
+                self.checkers.stop_marks.on_settled(*key);
                 self.on_became_owner(index);
+                self.maybe_plan_hand_over(index);
                 self.send_to_tenancy(index, Input::Owner);
             }
             Event::Retaken { key } => {

@@ -13,6 +13,7 @@
 //! | `rehearsals` | the steps of a takeover, and the changes that an owner times |
 //! | `retimes` | `qctl log retime`, and the times in the log's label |
 //! | `storage_network` | faults of paths and of the array; what must survive them |
+//! | `stop_marks` | hand-overs without a log |
 //! | `successors` | hand-overs to a named node |
 //! | `tenancies` | a node's use of the disk, decided by the production machine |
 //! | `stalls` | host stalls, and how they are reported to the machine |
@@ -34,6 +35,7 @@ mod operator;
 mod rehearsals;
 pub(super) mod retimes;
 mod stalls;
+mod stop_marks;
 mod storage_network;
 mod successors;
 pub(super) mod tenancies;
@@ -130,6 +132,8 @@ pub struct World {
     services: u64,
     pub(crate) retimes: retimes::Retimes,
     successors: successors::Successors,
+    /// The source of extra hand-overs, in a storm with stop marks.
+    stop_mark_rng: Option<Rng>,
 }
 
 /// The moment at which the disk became open.
@@ -299,6 +303,7 @@ impl World {
             services: 0,
             retimes: retimes::Retimes::default(),
             successors: successors::Successors::default(),
+            stop_mark_rng: None,
         }
     }
 

@@ -85,7 +85,9 @@ impl World {
             let paths = self.nodes[original].nexuses.len();
             (0..paths).map(|_| self.new_nexus()).collect()
         };
+        let stop_marks = self.nodes[original].program.stop_marks;
         let node = &mut self.nodes[index];
+        node.program.stop_marks = stop_marks;
         node.config.node = NodeNumber(if is_twin { of } else { number });
         node.nexuses = nexuses;
         self.kill_for(number, Duration::ZERO);

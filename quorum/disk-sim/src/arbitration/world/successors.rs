@@ -4,7 +4,7 @@ use super::World;
 use crate::arbitration::node::Belief;
 use crate::arbitration::turns::Turn;
 use crate::rng::Rng;
-use quorum_protocol::arbitration::{NodeNumber, ParkedMark, Request, Stage, is_mark_for};
+use quorum_protocol::arbitration::{KeyParts, NodeNumber, ParkedMark, Request, Stage, is_mark_for};
 use scsi::reservation::{Key, Verb};
 use std::collections::BTreeMap;
 
@@ -54,14 +54,18 @@ impl World {
 
     /// Returns whether a node's last term has named a successor.
     pub(crate) fn has_successor(&self, number: u8) -> bool {
-        let key = self.nodes[self.index_of(number)].key;
-        key.is_some_and(|key| self.successors.by_key.contains_key(&key))
+        self.successor_of(self.index_of(number)).is_some()
+    }
+
+    pub(super) fn successor_of(&self, index: usize) -> Option<NodeNumber> {
+        self.successors.by_key.get(&self.nodes[index].key?).copied()
     }
 
     /// Counts the keys that a former owner removes.
     pub(super) fn watch_successor_wait(&mut self, stage: Stage, verb: &Verb) {
+        let node_of = |key| Some(KeyParts::attribute(key)?.node);
         if let (Stage::Leaving, Verb::Preempt { key, victim, .. }) = (stage, verb)
-            && *victim != Some(*key)
+            && victim.and_then(node_of) != node_of(*key)
         {
             self.counts.count_turn(Turn::RivalKeptOut);
         }

@@ -263,6 +263,9 @@ impl World {
                 // A disk that was opened by force looks free although a lost node may have writes,
                 // and a SCSI-2 reservation cannot be left behind.
                 self.opened_by_operator |= self.was_ever_cleared || self.mode() == Mode::Spc2;
+                if self.nodes[index].tenant.tenancy.allows_stop_mark() {
+                    self.request(index, Request::AllowMark);
+                }
                 let unresolved_write = self.nodes[index].lost_paths.first().copied();
                 self.leave(index, Request::Release { unresolved_write });
             }

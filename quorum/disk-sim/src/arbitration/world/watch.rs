@@ -93,6 +93,7 @@ impl World {
             match output {
                 Output::Perform { id, path, verb, .. } => {
                     self.watch_canary(to, verb);
+                    self.watch_stop_mark(index, to, verb);
                     self.watch_successor_wait(to, verb);
                     self.watch_command(index, to, *id, *path, verb);
                 }
@@ -146,7 +147,9 @@ impl World {
         }
         let node = &self.nodes[index];
         match (from, to) {
-            (Stage::Probing, Stage::Registering) => node.seen.check_first_register(&node.config),
+            (Stage::Probing, Stage::Registering) => node
+                .seen
+                .check_first_register(&node.config, &self.own_marks(index)),
             (Stage::Held | Stage::Owner, Stage::RetakeRegistering) => {
                 node.seen.check_retake_start()
             }
@@ -178,6 +181,8 @@ impl World {
 
     fn watch_command(&mut self, index: usize, to: Stage, id: CommandId, path: PathId, verb: &Verb) {
         let shows = self.nodes[index].clock.to_local_time(self.now);
+        let is_true_stop_mark =
+            matches!(verb, Verb::Preempt { victim, .. } if self.is_handed_over(index, *victim));
         let node = &mut self.nodes[index];
         node.outstanding.push(PendingCommand {
             id,
@@ -188,11 +193,12 @@ impl World {
         let (property, found) = match (to, verb) {
             (Stage::Taking, Verb::Preempt { key, victim, .. }) => (
                 Property::Takes,
-                node.seen.check_take(config, shows, *key, *victim),
+                node.seen
+                    .check_take(config, shows, *key, *victim, is_true_stop_mark),
             ),
             (Stage::Taking, Verb::Reserve { key, .. }) => (
                 Property::Takes,
-                node.seen.check_take(config, shows, *key, None),
+                node.seen.check_take(config, shows, *key, None, false),
             ),
             (Stage::Taking, Verb::Spc2Reserve) => {
                 (Property::Takes, node.seen.check_reserve(config, shows))
@@ -236,12 +242,14 @@ impl World {
                 again_at: Some(at),
                 holder,
             } => {
+                let (node, own_marks) = (&self.nodes[index], self.own_marks(index));
                 let order = u32::from(node.config.node.0.saturating_sub(1) % 16);
                 // A node that has given up for lack of answers has lost to nobody.
-                let copy =
-                    holder.is_some() && node.seen.lost_to_a_copy(node.config.cluster, &node.config);
+                let copy = holder.is_some() && node.seen.lost_to_a_copy(&node.config, &own_marks);
                 let turn = shows + times.rechallenge_interval * order;
-                let found = if *at < turn && !node.seen.is_parked() {
+                let is_parked =
+                    node.seen.is_parked() || self.is_handed_over(index, node.seen.noted());
+                let found = if *at < turn && !is_parked {
                     Err("has lost, and contends again before its turn".into())
                 } else if copy {
                     Err("has lost to a node with its own number, and contends again".into())
@@ -256,6 +264,8 @@ impl World {
             }
             Event::Defended { .. } => {
                 node.seen.proved();
+                let key = node.key;
+                self.watch_term_key(index, key);
                 self.watch_aptpl(index);
             }
             Event::Barrier(kind) => {
@@ -272,6 +282,7 @@ impl World {
                 };
                 let found = terms::barrier(&win, shows, times.settle);
                 self.record_for_node(index, Property::Terms, found);
+                self.watch_term_key(index, *key);
                 self.watch_held(index, *key);
             }
             Event::Owner { .. } if node.config.mode == Mode::Spc2 => {

@@ -53,6 +53,9 @@ pub enum Request {
     },
     /// Lets a later release open the disk, even if the arbiter is set up to keep it closed.
     AllowOpening,
+    /// Lets a later release leave a [`StopMark`](super::super::StopMark), because the client has
+    /// stopped everything that it did as the owner.
+    AllowMark,
     /// Names the node for which a later release or hand-over keeps the disk for a short time.
     NameSuccessor(NodeNumber),
     /// See [`Input::Park`].

@@ -456,6 +456,11 @@ impl Inbox {
                     machine.allow_opening();
                 }
             }
+            Request::AllowMark => {
+                if let super::Machine::Persistent(machine) = &mut machine.0 {
+                    machine.allow_mark();
+                }
+            }
             Request::NameSuccessor(node) => {
                 if let super::Machine::Persistent(machine) = &mut machine.0 {
                     machine.name_successor(node);

@@ -30,6 +30,9 @@
 //! can overlap with the owner's last writes. A hint proves nothing, and replaces at most one key per
 //! challenge wait, so that the owner's rounds still end.
 //!
+//! A [stop mark](super::marking) is itself the holder, so a node that notes one takes the disk. A
+//! node that finds one later registers again first, and then notes it.
+//!
 //! Four rules let the better side of a partition win before its leases expire. None shortens a
 //! wait.
 //! * A challenger with a majority peeks at the keys while it waits. If the owner has removed its
@@ -217,13 +220,27 @@ impl Persistent {
         let overtakes_mark =
             challenge.stage == Stage::Mark && self.watches_for_pause(challenge.key);
         let intervals = 1 + u32::from(overtakes_mark);
-        let at = (challenge.peeked_at + times.defend_interval / PEEKS_PER_INTERVAL * intervals)
-            .max(self.dispatch.now);
+        // A stop mark may come at any time, so the watch for it leaves only a round trip out.
+        let watches_for_mark = !overtakes_mark && self.watches_for_mark(challenge.noted);
+        let (pause, margin) = if watches_for_mark {
+            (
+                times.defend_interval / MARK_READS_PER_INTERVAL,
+                times.round_trip,
+            )
+        } else {
+            (
+                times.defend_interval / PEEKS_PER_INTERVAL * intervals,
+                times.command_bound,
+            )
+        };
+        let at = (challenge.peeked_at + pause).max(self.dispatch.now);
         let waits = challenge.stage == Stage::Waiting || overtakes_mark;
         let waits = waits && challenge.ready_until.is_none();
-        let is_in_time = at + times.command_bound <= challenge.check_at;
+        let is_in_time = at + margin <= challenge.check_at;
         let is_useful = challenge.noted.is_some()
-            && (self.may_retry_quickly() || self.watches_for_pause(challenge.key));
+            && (watches_for_mark
+                || self.may_retry_quickly()
+                || self.watches_for_pause(challenge.key));
         (waits && is_in_time && is_useful).then_some(at)
     }
 
@@ -315,10 +332,15 @@ impl Persistent {
         if held.is_some() && !state.has_key(key) {
             self.record_defence(registered_at);
         }
+        if !noting && held != noted && self.is_handed_over(held) {
+            self.register_in_place_of(key);
+            return;
+        }
         if peeking {
+            let keeps_watching = self.pauses.is_some() || self.watches_for_mark(noted);
             if is_hinted {
                 self.prepare_for_hand_over(state, key, noted);
-            } else if !state.has_key(key) && self.pauses.is_none() {
+            } else if !state.has_key(key) && !keeps_watching {
                 self.on_challenger_key_removed(noted, held, registered_at);
             } else if let Phase::Challenge(challenge) = &mut self.phase {
                 challenge.stage = Stage::Waiting;
@@ -406,6 +428,7 @@ impl Persistent {
         let policy = self.dispatch.config.policy;
         let in_line = self.register_only;
         let evicts = self.seen.as_ref().is_some_and(|state| self.evicts(state));
+        let is_handed_over = self.is_handed_over(held);
         let Phase::Challenge(challenge) = &mut self.phase else {
             return;
         };
@@ -423,7 +446,8 @@ impl Persistent {
             self.on_race_lost(held, Some(registered_at));
             return;
         }
-        if policy.others_are_down {
+        challenge.parked_at = is_handed_over.then_some(self.dispatch.now);
+        if policy.others_are_down || is_handed_over && !in_line {
             self.take_disk();
             return;
         }

@@ -15,7 +15,8 @@
 //! holder, or that the owner's key is gone for a reason other than a power loss. In both cases the
 //! owner has lost the disk without noticing. Its remaining registrations are removed regardless.
 //!
-//! An owner may first wait for its `successor`, and a challenger may announce its `withdrawal`.
+//! An owner may first leave a mark (`marking`) and wait for its `successor`, and a challenger may
+//! announce its `withdrawal`.
 //!
 //! Invariants:
 //! * The disk is released at an operator's request, or by an owner that retook it after a
@@ -40,6 +41,7 @@
 use super::super::choice::TakeMethod;
 use super::super::guards::Guard;
 use super::super::term::Term;
+use super::marking::Marking;
 use super::successor::SuccessorWait;
 use super::withdrawal::Announcement;
 use super::{
@@ -74,6 +76,11 @@ impl Closure {
         } else {
             Self::NotWanted
         }
+    }
+
+    /// Keeps the disk closed from now on, if this node is set up to do so at all.
+    pub(super) fn require(&mut self) {
+        self.record_found(true);
     }
 
     /// Records whether the disk had a holder when this node began to contend for it or took it.
@@ -153,6 +160,7 @@ pub(super) struct Leaving {
     unregistered: Vec<PathId>,
     /// The path of each unregister that was sent.
     sent: Vec<PathId>,
+    pub(super) marking: Option<Marking>,
     pub(super) successor_wait: Option<SuccessorWait>,
     pub(super) announcement: Option<Announcement>,
 }
@@ -211,6 +219,7 @@ impl Persistent {
             AfterLeaving::Stop(Stopped::Released { .. } | Stopped::Parked)
         );
         let successor_wait = self.new_successor_wait().filter(|_| gives_up);
+        let marking = self.new_marking(&after);
         let announcement = self.new_announcement(&after);
         let nothing = keys.is_empty() && announcement.is_none() || stay;
         let term = self
@@ -227,6 +236,7 @@ impl Persistent {
             moved: false,
             unregistered: Vec::new(),
             sent: Vec::new(),
+            marking,
             successor_wait,
             announcement,
         });
@@ -263,7 +273,10 @@ impl Persistent {
 
     pub(super) fn on_state_while_leaving(&mut self, path: PathId, state: &PersistentState) {
         self.validate_term(state);
-        if self.wait_for_successor(state) || self.announce_withdrawal(path, state) {
+        if self.leave_mark(state)
+            || self.wait_for_successor(state)
+            || self.announce_withdrawal(path, state)
+        {
             return;
         }
         let Phase::Leaving(leaving) = &self.phase else {
@@ -286,7 +299,7 @@ impl Persistent {
         }
     }
 
-    fn must_stay_closed(&self) -> bool {
+    pub(super) fn must_stay_closed(&self) -> bool {
         self.closure == Closure::Needed && self.stands(Guard::DiskStaysClosed)
     }
 
@@ -402,6 +415,7 @@ impl Persistent {
     /// Handles the response to a change. The change is retried if it was not performed, but not if
     /// its outcome is unknown.
     pub(super) fn on_leave_response(&mut self, path: PathId, verb: &Verb, answer: &Answer) {
+        self.report_mark(path, verb, answer);
         let Phase::Leaving(leaving) = &mut self.phase else {
             return;
         };

@@ -29,6 +29,7 @@
 //! * [`power_loss`] retakes the disk;
 //! * [`leave`] removes this node's registrations and reservation;
 //! * [`successor`] steers the disk to a named node, and [`withdrawal`] reports a challenger's stop;
+//! * [`marking`] hands the disk over without a log;
 //! * [`paths`] tracks each path's registration;
 //! * [`verdict`] interprets the disk's state;
 //! * [`removals`] verifies that removed keys are gone;
@@ -36,10 +37,10 @@
 //!
 //! Invariants:
 //! * A key is sent with REGISTER once; only a path that joins during a term is given the term's
-//!   key.
+//!   key, and only a stop mark is sent again.
 //! * No PREEMPT or RESERVE is sent until a full challenge wait after the last REGISTER returned
-//!   GOOD. The exceptions are a parked mark, a dead predecessor on this nexus being the holder, and
-//!   the operator's confirmation.
+//!   GOOD. The exceptions are a parked mark, a stop mark, a dead predecessor on this nexus being
+//!   the holder, and the operator's confirmation.
 //! * Every command without a definite outcome is followed by a read of the state; nothing is
 //!   guessed.
 //! * Ownership dates from the send time of the last read that showed this node as the holder and
@@ -54,6 +55,7 @@ mod crowd;
 mod defence;
 mod leave;
 mod lost_writes;
+mod marking;
 mod new_nexus;
 mod old_writes;
 mod paths;
@@ -166,6 +168,7 @@ pub(crate) struct Persistent {
     successor: Option<NodeNumber>,
     /// See [`Setup::announces_withdrawal`].
     announces_withdrawal: bool,
+    marks: marking::Marks,
     /// See [`Setup::former_keys`].
     former_keys: Vec<Key>,
     /// This node's key and the holder's, in the last take whose outcome is unknown.
@@ -211,6 +214,7 @@ impl Persistent {
             outlasts_pauses,
             keeps_disk_closed,
             announces_withdrawal,
+            stop_marks,
             former_keys,
             rehearses_changes: _,
         } = setup;
@@ -251,6 +255,7 @@ impl Persistent {
             closure: leave::Closure::new(keeps_disk_closed),
             successor: None,
             announces_withdrawal,
+            marks: marking::Marks::new(stop_marks),
             former_keys,
             unanswered_take: None,
             is_change_due: false,
@@ -404,6 +409,7 @@ impl Persistent {
             pauses.normalize(now);
         }
         machine.twins.normalize(now);
+        machine.marks.normalize(now);
         for at in &mut machine.foreign_removed {
             *at = normalize_instant(*at, now);
         }
@@ -443,7 +449,11 @@ impl Persistent {
         let config = &self.dispatch.config;
         let former = KeyParts::decode(key).filter(|_| self.former_keys.contains(&key));
         let cluster = former.map_or(config.cluster, |parts| parts.cluster);
-        KeyOwner::of(key, cluster, config.node)
+        match self.stop_mark(key).filter(|mark| mark.cluster == cluster) {
+            Some(mark) if mark.owner == config.node => KeyOwner::OwnNode,
+            Some(mark) => KeyOwner::Peer(mark.owner),
+            None => KeyOwner::of(key, cluster, config.node),
+        }
     }
 
     /// Returns whether this node's key appears on a nexus where this node never registered it, and

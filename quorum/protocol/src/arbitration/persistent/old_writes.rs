@@ -9,7 +9,7 @@ use super::{Key, KeyOwner, PathId, Persistent, Phase};
 impl Persistent {
     /// Stops if the last state forbids a REGISTER, and returns whether it does.
     pub(super) fn refuse_for_old_writes(&mut self) -> bool {
-        let refuses = self.has_old_writes && self.term().is_none() && !self.inherits_reservation();
+        let refuses = self.has_old_writes && self.term().is_none() && !self.has_kept_reservation();
         if refuses {
             self.refuse(old_writes_refusal());
         }

@@ -127,6 +127,7 @@ impl Persistent {
         settle_only: bool,
     ) -> Term {
         let mut term = retake.term;
+        self.marks.has_retaken = true;
         if settle_only {
             term.restart_settling(&self.dispatch);
         }

@@ -101,6 +101,15 @@ impl Persistent {
         self.register_after_read();
     }
 
+    /// Begins a new challenge while `key`, that of the last one, may still be registered.
+    pub(super) fn register_in_place_of(&mut self, key: Key) {
+        self.paths.clear_failures();
+        self.register(None);
+        if let Phase::Registering(registering) = &mut self.phase {
+            registering.sent.push(key);
+        }
+    }
+
     /// Handles a state that was read during registration. An owner stops if another node holds the
     /// disk, because registering again would let its own in-flight writes through.
     pub(super) fn on_state_while_registering(&mut self, state: &PersistentState) {
@@ -223,9 +232,6 @@ impl Persistent {
             return;
         }
         let inherited = self.inherited_key_to_try(path);
-        let Phase::Registering(registering) = &mut self.phase else {
-            return;
-        };
         let existing = self
             .paths
             .next_reservation_key(path, self.seen.as_ref(), &further);
@@ -238,7 +244,11 @@ impl Persistent {
             return;
         }
         let existing = existing.or(inherited);
-        if existing.is_some_and(|key| !self.twins.vouches_for(key)) {
+        let is_vacant = existing.is_none_or(|key| self.is_vacant(key));
+        let Phase::Registering(registering) = &mut self.phase else {
+            return;
+        };
+        if !is_vacant {
             // The key may be a live twin's, which needs a whole wait to notice its loss.
             registering.held = false;
             self.twins.revoke(registering.key);

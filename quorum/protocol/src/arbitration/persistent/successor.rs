@@ -35,8 +35,8 @@ pub fn is_mark_for(node: NodeNumber, successor: Option<NodeNumber>) -> bool {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct SuccessorWait {
     successor: NodeNumber,
-    /// The key of the term that has ended.
-    key: Key,
+    /// The key of the term that has ended, or the mark that has replaced it.
+    pub(super) key: Key,
     pub(super) until: Instant,
     /// The successor's keys that have extended the wait.
     challenges: Vec<Key>,
@@ -79,7 +79,7 @@ impl Persistent {
     }
 
     /// Returns the challenge wait, with a margin for a slow contender.
-    fn time_for_challenge(&self) -> Duration {
+    pub(super) fn time_for_challenge(&self) -> Duration {
         let times = &self.dispatch.config.times;
         times.challenge_wait + times.defend_interval * 2
     }

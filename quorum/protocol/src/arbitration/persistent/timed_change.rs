@@ -46,7 +46,7 @@ impl Persistent {
     }
 
     /// Neither `qemu-pr-helper` over multipath nor `IOC_PR_*` reports the nexus of a registration.
-    fn may_have_hidden_paths(&self, key: Key) -> bool {
+    pub(super) fn may_have_hidden_paths(&self, key: Key) -> bool {
         let all = self.seen.iter().flat_map(|state| &state.registrations);
         let mut own = all.filter(|registration| registration.key == key);
         own.clone().count() > self.paths.count()

@@ -21,8 +21,8 @@
 use super::super::keys::{canary_from, is_canary};
 use super::super::lineage::Lineage;
 use super::{
-    Answer, Event, Instant, Key, KeyOwner, PathId, Persistent, PersistentState, Phase, Refused,
-    Stopped, Verb, normalize_instant,
+    Answer, Event, Guard, Instant, Key, KeyOwner, PathId, Persistent, PersistentState, Phase,
+    Refused, Stopped, Verb, normalize_instant,
 };
 use std::time::Duration;
 
@@ -71,7 +71,7 @@ impl Twins {
         }
     }
 
-    /// Returns whether `key`, which has this node's number, cannot be a live twin's.
+    /// Returns whether `key`, which has this node's number, is known to be from this host.
     pub(super) fn vouches_for(&self, key: Key) -> bool {
         let lineage = self.lineage.as_ref();
         lineage.is_none_or(|lineage| lineage.keys.contains(&key))
@@ -123,10 +123,22 @@ impl Persistent {
             && !self.twins.vouches_for(key)
     }
 
+    /// Returns whether replacing `key`, which has this node's number, deposes no live twin. No term
+    /// runs under a stop mark, whichever host has left it.
+    pub(super) fn is_vacant(&self, key: Key) -> bool {
+        self.twins.vouches_for(key) || self.stop_mark(key).is_some()
+    }
+
     /// Returns whether, by the last state, this arbiter or a dead predecessor holds the disk.
     pub(super) fn inherits_reservation(&self) -> bool {
-        self.own_holder()
-            .is_some_and(|key| self.twins.vouches_for(key))
+        self.own_holder().is_some_and(|key| self.is_vacant(key))
+    }
+
+    /// Returns whether, by the last state, the disk has never left this host.
+    pub(super) fn has_kept_reservation(&self) -> bool {
+        let trusts_marks = !self.stands(Guard::MarkAdmitsNoOldWrites);
+        self.inherits_reservation()
+            && (self.own_holder()).is_some_and(|key| trusts_marks || self.twins.vouches_for(key))
     }
 
     /// Brings the lineage up to date with the state of a probe.
@@ -157,7 +169,7 @@ impl Persistent {
         if canary.is_some_and(|canary| self.check_canary(canary, holder, state)) {
             return true;
         }
-        if self.twins.vouches_for(holder)
+        if self.is_vacant(holder)
             || policy.others_are_down
             || self.twins.elsewhere == Some(holder)
             || self.twins.canaries >= CANARIES_MAX

@@ -435,6 +435,7 @@ impl Persistent {
     /// Emits an event for each removed registration.
     pub(super) fn report_removed(&mut self, removed: Vec<Registration>) {
         for registration in removed {
+            self.record_challenger(registration.key);
             let foreign = self.owner_of(registration.key) == KeyOwner::Foreign;
             self.dispatch.emit(Event::Removed {
                 registration: registration.clone(),

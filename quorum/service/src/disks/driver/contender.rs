@@ -19,7 +19,7 @@ use quorum_arbiter::setup::{
     ExpectedDisk, Guards, LocalUse, OPEN_TIMEOUT, SessionLocks, SharedContent, name_in_files,
 };
 use quorum_core::arbitration::rehearsal::ChangeEvidence;
-use quorum_core::arbitration::{ClusterTag, Config, KeyMarks, Mode};
+use quorum_core::arbitration::{ClusterTag, Config, KeyMarks, Mode, StopMarks};
 use quorum_core::database::Database;
 use quorum_core::disks::damage_in;
 use quorum_core::disks::manager::{
@@ -383,6 +383,7 @@ impl Worker {
                     outlasts_pauses: false,
                     keeps_disk_closed: true,
                     announces_withdrawal: false,
+                    stop_marks: StopMarks::Ignored,
                 }),
                 Step::MayTake => self.with_arbiter(Arbiter::start_contending),
                 Step::Permit => self.with_arbiter(Arbiter::permit),

@@ -7,7 +7,7 @@
 use quorum_core::Machine as _;
 use quorum_core::arbitration::{
     Arbitration, CommandId, Config, Event, Guards, Input, Mode, NodeNumber, Output, ParkedMark,
-    PathTraits, Setup, Stage,
+    PathTraits, Setup, Stage, StopMarks,
 };
 use quorum_core::times::Profile;
 use scsi::device::trace::Trace;
@@ -142,6 +142,7 @@ impl World {
             outlasts_pauses: false,
             keeps_disk_closed: true,
             announces_withdrawal: false,
+            stop_marks: StopMarks::Ignored,
             former_keys: Vec::new(),
             rehearses_changes: false,
         }
