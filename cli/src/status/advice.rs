@@ -9,7 +9,7 @@ use quorum_api::documents::{Condition, Group, Node as NodeStatus, Status};
 use quorum_api::requests::{RollState, RollStatus};
 use quorum_core::conditions::Kind;
 use quorum_core::views::configured_name;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of groups named for each kind of problem. `qctl why` lists all affected groups.
 const GROUPS_MAX: usize = 3;
@@ -159,15 +159,8 @@ pub(super) fn next_steps(
             "qctl why {name}   (shows why no other node can run it)"
         ));
     }
-    if findings.first(Kind::NoWitness).is_some() {
-        steps.push("qctl cluster invite --witness   (prints a token for a third machine)".into());
-        steps.push(
-            "qctl cluster set accept_no_witness=yes   (confirms that it needs no failover)".into(),
-        );
-    }
-    if findings.first(Kind::TakeoverUnproven).is_some() {
-        steps.push("qctl cluster check   (rehearses a takeover now)".to_owned());
-    }
+    let of_takeover = [Kind::NoWitness, Kind::TakeoverUnproven].map(|kind| findings.first(kind));
+    steps.extend(of_takeover.into_iter().flatten().flat_map(carried_steps));
     steps.extend(unstable_owner_step(status, findings));
     steps.extend(network_advice::steps(findings));
     steps.extend(certificate_step(findings));
@@ -270,21 +263,22 @@ fn offline_node_step(findings: &Findings<'_>, roll: Option<&RollStatus>, name: &
 
 /// Returns the two choices for each group that an eviction has left a single node.
 fn narrowed_steps(findings: &Findings<'_>) -> Vec<String> {
-    let narrowed = findings.with_reason("narrowed").filter_map(|one| {
-        Some((
-            configured_name(&one.subject),
-            one.details.get("only")?.as_str()?,
-        ))
-    });
     // The instances of a group share one setting.
-    let narrowed = BTreeSet::from_iter(narrowed);
-    let steps = narrowed.into_iter().take(GROUPS_MAX).flat_map(|(group, only)| {
-        [
-            format!("qctl group set {group} only={only},NODE   (an eviction has left it one node; this adds another)"),
-            format!("qctl group set {group} only={only}   (confirms that it needs no failover)"),
-        ]
-    });
-    steps.collect()
+    let narrowed = findings.with_reason("narrowed");
+    let by_group = BTreeMap::from_iter(narrowed.map(|one| (configured_name(&one.subject), one)));
+    by_group
+        .into_values()
+        .take(GROUPS_MAX)
+        .flat_map(carried_steps)
+        .collect()
+}
+
+/// Returns a line for each step that the service has chosen for `condition`.
+fn carried_steps(condition: &Condition) -> impl Iterator<Item = String> {
+    condition.steps.iter().map(|step| match &step.note {
+        Some(note) => format!("{}   ({note})", step.command),
+        None => step.command.clone(),
+    })
 }
 
 /// Returns the commands that end a hold of the cluster, and start stopped resources again.

@@ -59,6 +59,8 @@ steps! {
     help() => "--help";
 
     start_cluster() => "cluster start";
+    start_cluster_alone() => "cluster start --alone";
+    start_cluster_from_disk() => "cluster start --from-disk";
     stop_cluster() => "cluster stop";
     unhold_cluster() => "cluster unhold";
     check_cluster() => "cluster check";
@@ -67,6 +69,7 @@ steps! {
     upgrade_cluster_confirmed() => "cluster upgrade --yes";
     destroy_cluster_confirmed() => "cluster destroy --yes";
     recover_cluster() => "cluster recover";
+    recover_cluster_confirmed() => "cluster recover --yes";
     recover_cluster_on(disk) => "cluster recover --disk {disk}";
     invite_replacement(node) => "cluster invite --replaces {node}";
     move_log_to(disk) => "cluster disk {disk}";
@@ -75,6 +78,7 @@ steps! {
     cancel_queued() => "cluster cancel";
     list_quorum_disks() => "cluster disk list";
     invite() => "cluster invite";
+    invite_witness() => "cluster invite --witness";
     join() => "cluster join";
     set_cluster_help() => "cluster set --help";
 
@@ -93,11 +97,13 @@ steps! {
     adopt_guest(group) => "group adopt {group}";
     restore_group(group, node) => "group restore {group} --on {node}";
     release_group_confirmed(group, node) => "group release {group} --node {node} --yes";
+    forget_disks(group, wwids) => "group forget-disk {group} {wwids}";
     forget_disks_confirmed(group, wwids) => "group forget-disk {group} {wwids} --yes";
     group_help() => "group --help";
     list_groups() => "group list";
 
     set_resource(group, resource, setting) => "resource set {group}.{resource} {setting}";
+    start_resource(group, resource) => "resource start {group}.{resource}";
     clear_resource(group, resource) => "resource clear {group}.{resource}";
     list_kinds() => "resource kinds";
     show_kind(kind) => "resource kinds {kind}";
@@ -108,6 +114,7 @@ steps! {
     leave_cluster(node) => "node leave {node}";
     evict_node_confirmed(node) => "node evict {node} --yes";
     test_fencing(node) => "node fence {node} --test";
+    test_power_method(node, method) => "node fence {node} --test --method {method}";
     declare_off(node) => "node fence {node} --confirm";
     declare_off_confirmed(node) => "node fence {node} --confirm --yes";
     list_power_devices() => "node power list";
@@ -124,9 +131,11 @@ steps! {
     add_power_device_help() => "node power add --help";
     fence_help() => "node fence --help";
 
+    list_networks() => "network list";
     set_network(network, setting) => "network set {network} {setting}";
     network_help() => "network --help";
 
+    list_witnesses() => "witness list";
     witness_help() => "witness --help";
 
     roll_status() => "roll status";
@@ -136,6 +145,7 @@ steps! {
     start_roll_help() => "roll start --help";
 
     list_config() => "config list";
+    set_config(setting) => "config set {setting}";
     apply_config() => "config apply FILE";
     export_config() => "config export";
 

@@ -52,6 +52,7 @@ mod timers;
 mod type_rules;
 mod unit;
 pub mod update;
+pub mod verdict;
 pub mod views;
 pub mod watchdog;
 pub mod wire;

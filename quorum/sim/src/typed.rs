@@ -135,6 +135,9 @@ pub fn groups(database: &Database, seen: &Facts, clock: Clock) -> String {
             if !failover.displaces.is_empty() {
                 let _ = write!(text, ", displacing {}", failover.displaces.join(", "));
             }
+            if let Some(rival) = &failover.stranded_by {
+                let _ = write!(text, ", but NOBODY if {rival} wins the quorum disk");
+            }
         }
         text.push('\n');
     }

@@ -14,7 +14,7 @@ fn example_argument(name: &str) -> &'static str {
         "disk" | "old" => "/dev/sdb",
         "wwids" => "t10.LIO-ORG disk's name",
         "setting" => "description=a b; c",
-        "seconds" => "30",
+        "seconds" | "method" => "30",
         _ => panic!("add an example for the argument {name}"),
     }
 }

@@ -218,7 +218,7 @@ pub struct Resource {
 
 impl Resource {
     /// The value of `why` after `qctl resource stop`.
-    pub const STOPPED: &str = "stopped on request";
+    pub const STOPPED: &str = quorum_core::verdict::STOPPED_ON_REQUEST;
 }
 
 /// A network.

@@ -30,12 +30,32 @@ extensible!(
         pub machine: Option<String>,
         /// The sentence for people. Its wording may change.
         pub text: String,
+        /// What to do. The first step needs no consent; one that the sentence names applies only as
+        /// it says. Empty for a warning, and if the cause is maintenance or has its own condition.
+        #[serde(default)]
+        pub steps: Vec<NextStep>,
         /// The facts behind the sentence, which depend on the kind.
         #[serde(default)]
         pub details: Map<String, Value>,
         /// How many more conditions of this kind the list omits.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub more: Option<u64>,
+    }
+);
+
+extensible!(
+    /// One thing to do about a condition.
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+    #[non_exhaustive]
+    pub struct NextStep {
+        /// The command line. A word in capitals is a placeholder.
+        pub command: String,
+        /// What the command does, or what to do besides.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub note: Option<String>,
+        /// The group, or `disk`, whose state the command explains.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub explains: Option<String>,
     }
 );
 

@@ -14,7 +14,7 @@ mod versions;
 
 pub use check::*;
 pub use cluster::*;
-pub use conditions::{Condition, GroupFacts, ResourceFault};
+pub use conditions::{Condition, GroupFacts, NextStep, ResourceFault};
 pub use event::*;
 pub use fencing::GroupFencing;
 pub use health::*;

@@ -80,6 +80,7 @@ pub use packet::Packet;
 pub use peer_search::{FoundAddresses, PeerSearch};
 pub use peers::PeerView;
 pub(crate) use promises::WRITE_BACK_DELAY;
+pub(crate) use succession::CONTENDERS_MAX;
 
 use crate::Instant;
 use crate::ids::{ClusterId, Epoch, Incarnation, NodeNumber, Position};

@@ -31,7 +31,7 @@ use std::time::Duration;
 const YIELD_BACKOFF: Duration = Duration::from_secs(30);
 
 /// Number of nodes that contend at the same time.
-pub(super) const CONTENDERS_MAX: usize = 2;
+pub(crate) const CONTENDERS_MAX: usize = 2;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Succession {

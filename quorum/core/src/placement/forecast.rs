@@ -34,7 +34,7 @@ pub enum WhatIf {
 
 impl WhatIf {
     /// Returns the nodes that the event names as failed.
-    pub(super) fn failed_nodes(&self, views: &Views) -> Vec<String> {
+    pub(crate) fn failed_nodes(&self, views: &Views) -> Vec<String> {
         let Self::NodeFails(entry) = self else {
             return Vec::new();
         };
@@ -330,6 +330,8 @@ pub struct Failover {
     pub to: Option<String>,
     /// The groups that would have to leave that node.
     pub displaces: Vec<String>,
+    /// The node that may win the quorum disk too, and then would leave the group nowhere to go.
+    pub stranded_by: Option<String>,
 }
 
 impl Facts {
@@ -351,20 +353,46 @@ impl Facts {
             seen.owner.clone_from(&self.owner);
             let mut next = database.position();
             simulate_node_failure(views, &mut seen, &mut next, &[node]);
-            let mut board = Board::new(database, &seen, next, clock, Guards::ALL_ON);
             let groups = views.priorities.sorted(groups);
-            let targets = Vec::from_iter(
-                groups
-                    .iter()
-                    .map(|group| board.target_after_node_loss(group)),
-            );
-            for (group, to) in groups.into_iter().zip(targets) {
-                let victims = to.iter().flat_map(|_| board.mark_victims(group));
-                let displaces = victims.map(|victim| victim.name.clone()).collect();
-                found.insert(group.name.clone(), Failover { to, displaces });
+            let board = Board::new(database, &seen, next, clock, Guards::ALL_ON);
+            let mut targets = board.failovers(&groups);
+            if let Some(rival) = self.rival_successor(views, &[node.to_owned()]) {
+                seen.owner.clone_from(&rival);
+                let board = Board::new(database, &seen, next, clock, Guards::ALL_ON);
+                for (usual, other) in targets.iter_mut().zip(board.failovers(&groups)) {
+                    let is_stranded = usual.to.is_some() && other.to.is_none();
+                    usual.stranded_by = is_stranded.then(|| rival.clone());
+                }
             }
+            found.extend(groups.iter().map(|group| group.name.clone()).zip(targets));
         }
         found
+    }
+}
+
+impl<'a> Board<'a> {
+    /// Places the groups of a lost node, which are sorted by precedence.
+    fn failovers(mut self, groups: &[&'a Group]) -> Vec<Failover> {
+        let mut targets = Vec::from_iter(
+            groups
+                .iter()
+                .map(|group| self.target_after_node_loss(group)),
+        );
+        // A group that waits for another gets only the room that the others have left.
+        for (group, target) in groups.iter().zip(&mut targets) {
+            if target.is_none() {
+                *target = self.later_target_after_node_loss(group);
+            }
+        }
+        let failovers = groups.iter().zip(targets).map(|(group, to)| {
+            let victims = to.iter().flat_map(|_| self.mark_victims(group));
+            Failover {
+                displaces: victims.map(|victim| victim.name.clone()).collect(),
+                to,
+                stranded_by: None,
+            }
+        });
+        failovers.collect()
     }
 }
 

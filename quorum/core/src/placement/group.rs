@@ -84,10 +84,15 @@ impl<'a> Board<'a> {
                     .filter(|_| self.may_fail_over(group)))
                 .map(str::to_owned);
         }
-        let later = matches!(self.start_blocker(group), Some(Wait::Group(_)));
-        let best = || Some(self.best_candidate(group)?.name.clone());
-        let target = group.awaits.clone().or_else(|| later.then(best)?);
-        target.filter(|_| self.may_fail_over(group))
+        group.awaits.clone().filter(|_| self.may_fail_over(group))
+    }
+
+    /// Does the same for a group that starts only once another is online.
+    pub(super) fn later_target_after_node_loss(&mut self, group: &'a Group) -> Option<String> {
+        let waits = matches!(self.start_blocker(group), Some(Wait::Group(_)));
+        let to = (waits && self.may_fail_over(group)).then(|| self.best_candidate(group))??;
+        self.record_assignment(group, &to.name);
+        Some(to.name.clone())
     }
 
     /// Returns the node that [`Self::fail_over`] chooses, unless a special rule applies. A status

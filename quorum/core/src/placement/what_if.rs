@@ -6,7 +6,8 @@ use super::split::Split;
 use super::{Facts, NoQuorum, NodeFacts, ObservedFailure, Votes, WhatIf, can_own};
 use crate::database::Database;
 use crate::ids::Position;
-use crate::views::{Group, Network, Views};
+use crate::membership::CONTENDERS_MAX;
+use crate::views::{Group, Network, Node, Subset, Views};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -30,6 +31,27 @@ impl Facts {
             })?
             .takeover_delay()
     }
+
+    /// Returns the node that may win the quorum disk instead of the successor that a forecast
+    /// assumes, if `failed` has the owner and a group must follow the disk. Two survivors contend
+    /// at a time.
+    pub(crate) fn rival_successor(&self, views: &Views, failed: &[String]) -> Option<String> {
+        views.groups_in(Subset::OnQuorumDisk).next()?;
+        let survives = |node: &&Node| self.is_member(&node.name) && !failed.contains(&node.name);
+        let survivors = views.nodes.values().filter(survives);
+        let assumed = successor(survivors.clone()).filter(|_| failed.contains(&self.owner))?;
+        let mut contenders = Vec::from_iter(survivors.filter(|node| node.has_disk));
+        contenders.sort_by_key(|node| node.number);
+        let mut first = contenders.into_iter().take(CONTENDERS_MAX);
+        let rival =
+            first.find(|node| node.name != assumed.name && can_own(views, self, &node.name));
+        Some(rival?.name.clone())
+    }
+}
+
+/// Returns the likely next owner. The survivors contend in the order of their numbers.
+fn successor<'a>(survivors: impl Iterator<Item = &'a Node>) -> Option<&'a Node> {
+    survivors.min_by_key(|node| (!node.has_disk, node.absence.is_some(), node.number.0))
 }
 
 /// Marks the nodes as unreachable, with all their leases expired.
@@ -56,14 +78,13 @@ fn mark_lost(views: &Views, seen: &mut Facts, next: &mut Position, name: &str) {
     seen.nodes.insert(name.to_owned(), lost);
     seen.cold = false;
     if seen.owner == name {
-        // The surviving members contend in the order of their numbers.
         let survivors = views
             .nodes
             .values()
             .filter(|node| seen.is_member(&node.name));
-        let successor =
-            survivors.min_by_key(|node| (!node.has_disk, node.absence.is_some(), node.number.0));
-        seen.owner = successor.map(|node| node.name.clone()).unwrap_or_default();
+        seen.owner = successor(survivors)
+            .map(|node| node.name.clone())
+            .unwrap_or_default();
         next.epoch = next.epoch.next();
     }
 }

@@ -1,6 +1,5 @@
 //! The human-readable journal entries for a node's events.
 
-use crate::base::conditions::DiskDetails;
 use crate::base::journal::NewJournalEvent;
 use crate::base::store::StoreNotice;
 use quorum_core::arbitration::Event as DiskEvent;
@@ -9,6 +8,7 @@ use quorum_core::membership::{MembershipEvent, Stage, Suspicion};
 use quorum_core::node::{Event, Node};
 use quorum_core::resource::{ResourceUpdate, Unit};
 use quorum_core::update::{Found, ReplicaMismatch};
+use quorum_core::verdict::DiskDetails;
 use std::net::SocketAddr;
 
 pub(crate) fn new_event(kind: &'static str, of: &[&str], text: String) -> NewJournalEvent {
@@ -371,7 +371,9 @@ fn database_event(found: &Found, name: impl Fn(NodeNumber) -> String) -> NewJour
         Found::Contradicts(found) => new_event(
             "contradiction",
             &[&name(found.node)],
-            DiskDetails::contradiction(found, &name(found.node)).text(""),
+            DiskDetails::contradiction(found, &name(found.node))
+                .advice("")
+                .text,
         ),
         Found::Unlike { node, why, .. } => {
             let node = name(*node);

@@ -7,7 +7,6 @@
 
 pub(crate) use super::conditions::reported::{NodeFault, Reporter};
 
-use crate::base::conditions::{Condition, Details};
 use crate::base::initiators::Initiators;
 use crate::base::question::Question;
 use crate::base::schedule::{Part, Topics, Wait};
@@ -15,9 +14,11 @@ use crate::base::{Context, clock};
 use quorum_core::conditions::{Probe, Severity, Subject};
 use quorum_core::ids::NodeNumber;
 use quorum_core::node::Message;
+use quorum_core::verdict::{Condition, Details};
 use quorum_core::views::Node;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 const SEND_INTERVAL: Duration = Duration::from_millis(100);
@@ -239,7 +240,7 @@ pub(crate) fn conditions(cx: &Context) -> Vec<Condition> {
     let conditions = faults.into_iter().map(|(node, fault, since_ms)| {
         let (subject, details) = (
             Subject::Node(cx.name_of(node)),
-            Details::Reported(fault.clone()),
+            Details::Reported(Arc::new(fault.clone())),
         );
         let mut condition = Condition::new(subject, details).since(since_ms);
         condition.valid_for = fault.probe().map(Probe::limit);

@@ -8,13 +8,13 @@
 //! | all peers reject it, and an operator has run `node leave` | refused | deleted |
 
 use super::Context;
-use super::conditions::{Condition, Machine, NodeDetails};
 use quorum_api::admin::Problem;
 use quorum_arbiter::host::now;
 use quorum_core::change::code;
 use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
 use quorum_core::node::has_applied_eviction;
+use quorum_core::verdict::{Condition, Machine, NodeDetails};
 use std::collections::BTreeSet;
 
 impl Context {
@@ -70,7 +70,7 @@ impl Context {
     pub(crate) fn recovery_refusal(&self) -> Option<Problem> {
         let (what, next) = if self.is_unlisted() {
             (
-                self.evicted().text(""),
+                self.evicted().advice("").text,
                 "run the command on a node of the cluster".to_owned(),
             )
         } else {
@@ -79,7 +79,7 @@ impl Context {
                 "qctl status   (on {peer}); if the cluster is down there too, recover it there, \
                  or stop that node's service"
             );
-            (NodeDetails::Rejects.text(&peer), next)
+            (NodeDetails::Rejects.advice(&peer).text, next)
         };
         Some(Problem::new(code::REFUSED, what, next))
     }

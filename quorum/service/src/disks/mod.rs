@@ -44,7 +44,7 @@ pub use finder::DiskNames;
 pub(crate) use finder::Finder;
 pub(crate) use set::{
     disk_set_document, document_without_owner, name_in_set, plan_for_next_disk_loss,
-    shared_failure_domains, unresponsive_disks, with_damage, wwid_of,
+    shared_failure_domains, with_damage, wwid_of,
 };
 
 use crate::base::disk_notes::{self, DiskNotes};

@@ -1,6 +1,5 @@
 //! Turns the quorum disk manager's reports into journal events and conditions.
 
-use crate::base::conditions::{Condition, DiskDetails, NodeDetails};
 use crate::base::throttle::ReportThrottle;
 use crate::base::{Context, event_text};
 use crate::disks::Disks;
@@ -9,6 +8,7 @@ use quorum_core::arbitration::{Event, KeyParts, NodeNumber};
 use quorum_core::disks::LogFault;
 use quorum_core::disks::manager::Report;
 use quorum_core::node::PeerWait;
+use quorum_core::verdict::{Condition, DiskDetails, NodeDetails};
 use quorum_core::views::DiskPlace;
 use quorum_net::hosted::DiskName;
 

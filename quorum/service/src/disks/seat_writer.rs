@@ -5,12 +5,12 @@
 //! change triggers only one write. Without a retry, the stale seat could name a disk that is gone.
 
 use super::last_set;
-use crate::base::conditions::DiskDetails;
 use crate::base::schedule::Wait;
 use crate::base::{Event, EventSender};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::disks::manager::LastSet;
+use quorum_core::verdict::DiskDetails;
 use quorum_net::seat::Seat;
 use std::io;
 use std::path::PathBuf;

@@ -1,13 +1,11 @@
 //! Describes a set of quorum disks for `status`, `plan` and `cluster check`.
 
-use crate::base::conditions::reported::log_damage::is_damaged;
-use crate::base::conditions::{Condition, DiskDetails, Machine};
 use quorum_api::documents;
 use quorum_api::documents::{Plan, SetDisk};
 use quorum_api::extensible::Fields;
 use quorum_core::placement::Votes;
+use quorum_core::verdict::{Condition, is_damaged};
 use quorum_core::views::{Cluster, DiskPlace, DiskSet};
-use quorum_net::hosted::DiskName;
 use quorum_net::seat::Seat;
 
 /// Number of leading digits of a type 6 world-wide name that identify the vendor and, for most
@@ -75,26 +73,6 @@ pub(crate) fn with_damage(
         }
     }
     document
-}
-
-/// Returns a condition for each unresponsive disk. Such a disk causes no outage, but still needs an
-/// operator's attention.
-pub(crate) fn unresponsive_disks(
-    set: &DiskSet,
-    known: &[Condition],
-) -> impl Iterator<Item = Condition> {
-    let unresponsive = set.all().into_iter().filter(|one| !set.responds(&one.wwid));
-    let unresponsive = unresponsive.filter(|one| !is_damaged(known, &one.wwid));
-    unresponsive.map(|place| {
-        let (disk, may_fail) = (place.name.clone(), set.tolerable_failures());
-        let host = DiskName::parse(&disk).as_ref().map(Machine::hosting);
-        let details = if set.is_voter(&place.wwid) {
-            DiskDetails::NotResponding { disk, may_fail }
-        } else {
-            DiskDetails::SpareNotResponding { disk }
-        };
-        details.about(place.short_name()).explained_by(host)
-    })
 }
 
 /// Returns the effect of losing one more disk, if a majority would remain.

@@ -11,7 +11,6 @@
 //! that case.
 
 use crate::base::client::Ask;
-use crate::base::conditions::{Condition, DiskDetails};
 use crate::base::schedule::{Topics, Wait};
 use crate::base::{Context, Event, EventSender, clock, event_text};
 use crate::disks::{Disks, driver as disk};
@@ -23,6 +22,7 @@ use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::code;
 use quorum_core::membership::Role;
+use quorum_core::verdict::{Condition, DiskDetails};
 use quorum_core::{Step, advice};
 use serde::Deserialize;
 use std::collections::BTreeMap;

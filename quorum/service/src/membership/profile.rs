@@ -5,20 +5,18 @@
 //! those times as its identity.
 
 use crate::base::conditions::reported::late_profile;
-use crate::base::conditions::{Awaited, ClusterDetails, Condition, ProfileChanging};
 use crate::base::node_faults::{NodeFault, Reporter};
 use crate::base::schedule::{Part, Results, Topics, Wait};
 use crate::base::{Context, clock, event_text};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
-use quorum_core::ids::NodeNumber;
 use quorum_core::node::{Node, ProfileChanges, ProfileNote, ProfilePhase};
 use quorum_core::times::Profile;
 use quorum_net::files;
 use quorum_net::seat::{Seat, profile_of};
 use quorum_net::seat_barrier::{NOTE_BYTES_MAX as BYTES_MAX, NOTE_FILE as FILE, write_note};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -184,47 +182,6 @@ impl ProfileDriver {
             }
         }
     }
-}
-
-/// Describes the change that restricts `node`, if there is one.
-pub(crate) fn changing(node: &Node, now: Instant) -> Option<ProfileChanging> {
-    let progress = node.profile_progress(now)?;
-    let names = |nodes: &[NodeNumber]| {
-        let name = |one: &NodeNumber| {
-            node.name_of(*one)
-                .map_or_else(|| format!("node {}", one.0), str::to_owned)
-        };
-        Vec::from_iter(nodes.iter().map(name))
-    };
-    let (stage, nodes, left) = match &progress.phase {
-        ProfilePhase::Agreement(nodes) => (Awaited::Agreement, &nodes[..], None),
-        ProfilePhase::Eviction => (Awaited::Eviction, &[][..], None),
-        ProfilePhase::Restarts(nodes) => (Awaited::Restarts, &nodes[..], None),
-        ProfilePhase::Owner => (Awaited::Owner, &[][..], None),
-        ProfilePhase::Leases(left) => (Awaited::Leases, &[][..], Some(left)),
-        ProfilePhase::OwnLeases(left) => (Awaited::OwnLeases, &[][..], Some(left)),
-    };
-    let is_unreachable = |one: &NodeNumber| node.peer(*one).is_some_and(|peer| !peer.heard);
-    let remaining = node.views().nodes.values().filter(|one| !one.evicted);
-    let all = BTreeSet::from_iter(remaining.map(|one| one.number).chain(nodes.iter().copied()));
-    let unreachable = Vec::from_iter(all.into_iter().filter(is_unreachable));
-    Some(ProfileChanging {
-        from: node.views().cluster.profile.clone().unwrap_or_default(),
-        to: progress.to.name(),
-        stage,
-        nodes: names(nodes),
-        unreachable: names(&unreachable),
-        left_s: left.map(|left| left.as_secs() + 1),
-    })
-}
-
-/// Returns the change that restricts the whole cluster, and not only a node that took it late.
-pub(crate) fn open_change(node: &Node, now: Instant) -> Option<ProfileChanging> {
-    changing(node, now).filter(|one| one.stage != Awaited::OwnLeases)
-}
-
-pub(crate) fn condition(node: &Node, now: Instant) -> Option<Condition> {
-    Some(ClusterDetails::ProfileChanging(open_change(node, now)?).into_condition())
 }
 
 #[cfg(test)]

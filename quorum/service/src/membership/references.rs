@@ -1,15 +1,13 @@
 //! Runs the probes for [`quorum_core::reach`], and describes what the nodes report.
 
-use crate::base::conditions::{ClusterDetails, Condition};
 use crate::base::evidence::ProbeThread;
 use crate::base::schedule::Wait;
 use crate::base::{Context, event_text};
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::conditions::Probe;
-use quorum_core::node::{Node, NodeReport};
-use quorum_core::placement::Facts;
-use quorum_core::reach::{Outcome, ROUND_INTERVAL, Reach, Tracker, probed_networks};
+use quorum_core::node::NodeReport;
+use quorum_core::reach::{Outcome, ROUND_INTERVAL, Reach, Tracker};
 use quorum_core::views::Network;
 use quorum_resources::kinds::address::references::probe_references;
 use std::collections::BTreeMap;
@@ -104,46 +102,6 @@ pub(crate) fn fault(state: &NodeReport, network: &Network) -> Option<String> {
         Reach::Unprobed(why) => Some(why.clone()),
         Reach::Reached(_) | Reach::Doubtful => None,
     }
-}
-
-/// Returns a condition for each network with lost references, and for each member that cannot probe.
-pub(crate) fn conditions(node: &Node, seen: &Facts) -> Vec<Condition> {
-    let mut found = Vec::new();
-    for probed in probed_networks(node.views()) {
-        let network = probed.name.clone();
-        let (mut nodes, mut is_reached) = (Vec::new(), false);
-        for (member, state) in seen.member_reports(node.views(), node.reports()) {
-            match state.reach(&network) {
-                Some(Reach::Reached(_)) => is_reached = true,
-                Some(Reach::Lost(_)) => nodes.push(member.name.clone()),
-                Some(Reach::Unprobed(why)) => {
-                    let (network, node, why) = (network.clone(), member.name.clone(), why.clone());
-                    let details = ClusterDetails::ReferenceUnprobed { network, node, why };
-                    found.push(details.into_condition().unknown());
-                }
-                Some(Reach::Doubtful) | None => {}
-            }
-        }
-        if nodes.is_empty() {
-            continue;
-        }
-        let references = probed.references.iter().map(ToString::to_string).collect();
-        let details = if is_reached {
-            ClusterDetails::ReferenceLost {
-                network,
-                nodes,
-                references,
-            }
-        } else {
-            ClusterDetails::ReferenceDown {
-                network,
-                nodes,
-                references,
-            }
-        };
-        found.push(details.into_condition());
-    }
-    found
 }
 
 fn addresses(network: &Network) -> String {

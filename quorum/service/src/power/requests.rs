@@ -1,6 +1,5 @@
 //! Turns `node power` and `node fence` into changes, and decides when a fencing has finished.
 
-use super::status::obstacle;
 use crate::base::Context;
 use crate::base::changes::{Goal, ParsedChange};
 use crate::base::client::{Ask, is_validation_only};
@@ -11,6 +10,7 @@ use quorum_arbiter::host::now;
 use quorum_core::Step;
 use quorum_core::change::{Verb, code};
 use quorum_core::power::Method;
+use quorum_core::verdict::fencing_obstacle;
 
 pub(crate) fn add(
     AddPower {
@@ -87,7 +87,7 @@ pub(crate) fn fence(cx: &Context, ask: &Ask) -> ParsedChange {
 /// Returns what `node fence` still waits for.
 pub(crate) fn unfinished(cx: &Context, node: &str) -> Option<String> {
     cx.node.views().nodes.get(node)?.power.demand.as_ref()?;
-    Some(match obstacle(node, &cx.node.node_facts(now())) {
+    Some(match fencing_obstacle(node, &cx.node.node_facts(now())) {
         Some(why) => format!("{node} to be switched off ({why})"),
         None => format!("{node} to be switched off"),
     })

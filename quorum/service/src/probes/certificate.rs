@@ -2,11 +2,10 @@
 //!
 //! A node reports such a fault as a gap in its state, so that every node shows it.
 
-use crate::base::conditions::{Condition, NodeDetails};
 use crate::base::journal::time_text;
 use crate::probes::validity::Validity;
 use quorum_api::documents::Finding;
-use quorum_core::placement::{Facts, Gap};
+use quorum_core::verdict::NodeDetails;
 use serde::{Deserialize, Serialize};
 
 const DAY_MS: u64 = 86_400_000;
@@ -100,20 +99,7 @@ fn describe_invalid(validity: Validity, wall_ms: u64) -> Option<String> {
 
 fn describe(node: &str, predicate: &str) -> String {
     let why = predicate.to_owned();
-    NodeDetails::Certificate { why }.text(node)
-}
-
-/// Returns a condition for each node that reports a fault.
-pub(crate) fn conditions(seen: &Facts) -> impl Iterator<Item = Condition> {
-    seen.nodes.iter().filter_map(|(name, node)| {
-        let why = node.faults.gaps.get(&Gap::Certificate)?.clone();
-        let details = if node.is_https_down {
-            NodeDetails::HttpsNotServed { why }
-        } else {
-            NodeDetails::Certificate { why }
-        };
-        Some(details.about(name))
-    })
+    NodeDetails::Certificate { why }.advice(node).text
 }
 
 #[cfg(test)]

@@ -28,6 +28,7 @@ use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
 use quorum_core::node::Findings;
 use quorum_core::placement::Gap;
+use quorum_core::verdict::{REPORT_GAP_AFTER, unreached_members};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -37,10 +38,6 @@ const RUN_INTERVAL_MIN: Duration = Duration::from_millis(250);
 
 /// Limits the size of the node's state.
 const DOUBTS_MAX: usize = 256;
-
-/// How long a failure must last before it is reported. This is longer than the owner needs to
-/// record a lost node.
-pub(super) const REPORT_FAILURE_AFTER: Duration = Duration::from_secs(4);
 
 #[derive(Default)]
 pub(crate) struct ReachabilityGaps {
@@ -127,13 +124,9 @@ impl Part for ReachabilityGaps {
         found.extend(sources.strays.gaps.iter().cloned());
         found.extend(self.doubts.iter().cloned());
         found.extend(sources.overdue.gaps());
-        if let Role::Member { owner } = cx.node.role(now()) {
-            found.extend(self.unreached_members(cx, owner, wait));
-            found.extend(
-                sources
-                    .hosting
-                    .unreached_hosted_disks(cx, REPORT_FAILURE_AFTER),
-            );
+        if let Role::Member { .. } = cx.node.role(now()) {
+            found.extend(self.peer_gaps(cx, wait));
+            found.extend(sources.hosting.unreached_hosted_disks(cx, REPORT_GAP_AFTER));
         } else {
             self.unreached.clear();
         }
@@ -154,26 +147,15 @@ impl Part for ReachabilityGaps {
 }
 
 impl ReachabilityGaps {
-    fn unreached_members(
-        &mut self,
-        cx: &Context,
-        owner: NodeNumber,
-        wait: &mut Wait<'_>,
-    ) -> Vec<(Gap, String)> {
+    fn peer_gaps(&mut self, cx: &Context, wait: &mut Wait<'_>) -> Vec<(Gap, String)> {
         let (at, before) = (now(), std::mem::take(&mut self.unreached));
-        let nodes = cx.node.views().nodes.values();
-        let members = nodes.filter(|node| node.incarnation.is_some() && !node.evicted);
         let mut gaps = Vec::new();
-        for node in members.filter(|node| ![cx.me, owner].contains(&node.number)) {
+        for node in unreached_members(&cx.node, at) {
             let has_heartbeats = cx.node.peer(node.number).is_some_and(|peer| peer.has_link);
-            if has_heartbeats && cx.node.is_connected(node.number) {
-                continue;
-            }
             let since = before.get(&node.number).copied().unwrap_or(at);
             self.unreached.insert(node.number, since);
             let address = node.addresses.first().and_then(|text| text.parse().ok());
-            if let Some(address) = address.filter(|_| wait.has_passed(since + REPORT_FAILURE_AFTER))
-            {
+            if let Some(address) = address.filter(|_| wait.has_passed(since + REPORT_GAP_AFTER)) {
                 let port = SocketAddr::port(&address).saturating_add(u16::from(has_heartbeats));
                 let why = format!("check that UDP port {port} is open between them");
                 gaps.push((Gap::Node(node.name.clone()), why));

@@ -4,13 +4,12 @@
 //! the paths again.
 
 use crate::base::Context;
-use crate::base::conditions::{Condition, NodeDetails};
 use crate::base::evidence::{Evidence, ProbeThread};
 use crate::base::schedule::Wait;
 use quorum_core::Instant;
 use quorum_core::conditions::Probe;
 use quorum_core::fencing::host_mounts;
-use quorum_core::placement::{Facts, Gap};
+use quorum_core::placement::Gap;
 use quorum_core::views::{Subset, Views};
 use quorum_resources::unfenced::local_paths;
 use std::collections::BTreeSet;
@@ -74,15 +73,4 @@ fn required_paths(views: &Views, node: &String) -> BTreeSet<String> {
         .flat_map(|group| host_mounts(views, group))
         .map(str::to_owned)
         .collect()
-}
-
-pub(crate) fn conditions(seen: &Facts) -> impl Iterator<Item = Condition> {
-    let members = seen.nodes.iter().filter(|(_, node)| node.member);
-    members.flat_map(|(name, node)| {
-        node.faults.gaps.iter().filter_map(move |(gap, why)| {
-            let Gap::Mount(path) = gap else { return None };
-            let (path, why) = (path.clone(), why.clone());
-            Some(NodeDetails::MountMissing { path, why }.about(name))
-        })
-    })
 }

@@ -1,6 +1,5 @@
 //! Reports the nodes to which the network drops this node's largest packets.
 
-use super::gaps::REPORT_FAILURE_AFTER;
 use crate::base::Context;
 use crate::base::conditions::reported::network::Fault;
 use crate::base::evidence::ProbeThread;
@@ -12,6 +11,7 @@ use quorum_core::Instant;
 use quorum_core::conditions::{FaultTimer, Probe, Truth};
 use quorum_core::ids::NodeNumber;
 use quorum_core::level::Level;
+use quorum_core::verdict::REPORT_GAP_AFTER;
 use quorum_net::comms::{LargePackets, test_large_packets};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -72,7 +72,7 @@ impl PacketSizes {
     fn record(&mut self, results: Vec<(Link, LargePackets)>) {
         let (at, before) = (now(), std::mem::take(&mut self.failures));
         for (link, result) in results {
-            let new = (FaultTimer::new(REPORT_FAILURE_AFTER), 0);
+            let new = (FaultTimer::new(REPORT_GAP_AFTER), 0);
             let (mut timer, mut mtu) = before.get(&link).copied().unwrap_or(new);
             let fault = match result {
                 LargePackets::Arrive => Truth::False,

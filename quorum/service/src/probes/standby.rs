@@ -4,7 +4,6 @@
 //! becomes overdue, so the cluster is not healthy on old evidence. Nor is it healthy without any:
 //! a member publishes the disks that it has proved under the present owner.
 
-use super::gaps::REPORT_FAILURE_AFTER;
 use crate::base::Context;
 use crate::base::conditions::reported::takeover::Fault;
 use crate::base::evidence::ProbeThread;
@@ -22,6 +21,7 @@ use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
 use quorum_core::node::{Findings, Rehearsed};
 use quorum_core::placement::Gap;
+use quorum_core::verdict::REPORT_GAP_AFTER;
 use quorum_core::views::DiskPlace;
 use quorum_net::hosted::DiskName;
 use std::collections::BTreeMap;
@@ -164,7 +164,7 @@ impl DiskProbe {
             session: StandbySession::default(),
             rehearsal: Rehearsal::new(disks.seat.mode),
             is_proven: false,
-            failures: FaultTimer::new(REPORT_FAILURE_AFTER),
+            failures: FaultTimer::new(REPORT_GAP_AFTER),
             error: ProbeError::default(),
         }
     }

@@ -3,12 +3,11 @@
 //! Such a node keeps working, but stores neither its replica nor its journal. It reports the fault
 //! as a gap in its state, so that every node shows it.
 
-use crate::base::conditions::{Condition, NodeDetails};
 use crate::base::evidence::Probes;
 use crate::base::schedule::{Results, Wait};
 use nix::sys::statvfs::{FsFlags, statvfs};
 use quorum_core::conditions::Probe;
-use quorum_core::placement::{Facts, Gap};
+use quorum_core::placement::Gap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -42,14 +41,6 @@ pub(crate) fn fault(directory: &Path) -> Option<String> {
         return None;
     };
     Some(format!("{} {why}", directory.display()))
-}
-
-/// Returns a condition for each node that reports a fault.
-pub(crate) fn conditions(seen: &Facts) -> impl Iterator<Item = Condition> {
-    seen.nodes.iter().filter_map(|(name, node)| {
-        let why = node.faults.gaps.get(&Gap::StateDirectory)?.clone();
-        Some(NodeDetails::StateDirectory { why }.about(name))
-    })
 }
 
 /// Checks a directory on its own thread, until it is dropped.

@@ -9,7 +9,6 @@ use crate::base::question::{Question, named_replies};
 use crate::base::{Context, clock};
 use crate::disks::Disks;
 use crate::history::latency::{WorstLatencies, excesses};
-use crate::membership::profile::{changing, open_change};
 use crate::probes::disk_health::DiskSpeed;
 use quorum_api::admin::Problem;
 use quorum_api::documents::Changed;
@@ -22,6 +21,7 @@ use quorum_core::change::{Verb, code};
 use quorum_core::node::{ProfileChanges, profile_expiry_wait};
 use quorum_core::resource::GroupStage;
 use quorum_core::times::{Profile, Times};
+use quorum_core::verdict::{open_profile_change, profile_change};
 use quorum_core::{Step, advice};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -83,7 +83,7 @@ impl Readiness {
 
 /// Returns the refusal of a change that no owner would accept before the profile has changed.
 pub(crate) fn refusal(cx: &Context, verb: &Verb) -> Option<Problem> {
-    let change = open_change(&cx.node, now())?;
+    let change = open_profile_change(&cx.node, now())?;
     let what = format!(
         "the cluster accepts no other change while its profile changes to {}",
         change.to
@@ -104,7 +104,7 @@ pub(crate) fn refusal(cx: &Context, verb: &Verb) -> Option<Problem> {
 /// giving it. `qctl cluster start` sends that request after it has started a node's service.
 pub(crate) fn needless_start(cx: &Context, verb: &Verb) -> Option<Changed> {
     let is_needless = matches!(verb, Verb::StartCluster) && !cx.node.views().cluster.stopped;
-    let change = open_change(&cx.node, now()).filter(|_| is_needless)?;
+    let change = open_profile_change(&cx.node, now()).filter(|_| is_needless)?;
     Some(Changed {
         changed: false,
         position: cx.node.replica().position().to_string(),
@@ -252,7 +252,7 @@ fn document(cx: &Context, to: Profile, changed: bool, risks: Vec<String>) -> Pro
     let times = to.cluster_times(cx.times.mode);
     let switch = cx.node.profile_switch_delay(now()) + RESTART_ALLOWANCE;
     let pause = switch + times.discovery + times.turn() + profile_expiry_wait(&times);
-    let progress = changing(&cx.node, now()).filter(|one| one.to == to.name());
+    let progress = profile_change(&cx.node, now()).filter(|one| one.to == to.name());
     let is_done = !changed && progress.is_none();
     ProfileChange::from(Fields::<ProfileChange> {
         from: cx.node.views().cluster.profile.clone().unwrap_or_default(),

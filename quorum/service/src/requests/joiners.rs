@@ -41,7 +41,7 @@ pub(crate) fn on_join_request(
     let Some(joiner) = versions::refuse_if_too_old(cx, joiner) else {
         return;
     };
-    if crate::membership::profile::changing(&cx.node, now()).is_some() {
+    if quorum_core::verdict::profile_change(&cx.node, now()).is_some() {
         let text =
             "the cluster's timing profile is changing; join when qctl status no longer shows that";
         return joiner.refuse(Refusal::of_kind(RefusalKind::ProfileChanging, text));

@@ -56,7 +56,7 @@ pub(crate) fn show_status(sources: Sources<'_>, pending: &PendingRequests, ask: 
         });
         found.conditions.extend(queued);
         let mut rest = found.status;
-        rest.conditions = listing::documents(&found.conditions);
+        rest.conditions = listing::documents(&found.conditions, &found.situation, &rest.disk.name);
         rest.profile.clone_from(&node.views().cluster.profile);
         rest.group_facts = group_facts;
         let roll = (node.views().open_roll()).map(|_| crate::roll::status::document(&node, now));
@@ -176,7 +176,7 @@ fn reply_with_plan(
             .iter()
             .filter_map(|fate| node.views().groups.get(&fate.group));
         plan.fencing = crate::status::fencing::documents(&node, &times, now, affected).collect();
-        plan.conditions = listing::documents(&problems(&node, now));
+        plan.conditions = problems(&node, now);
         plan.remarks.extend(remark.map(str::to_owned));
         plan
     });

@@ -1,7 +1,6 @@
 //! Builds the status of a roll.
 
 use crate::base::client::Ask;
-use crate::base::conditions::{ClusterDetails, Condition};
 use crate::base::disclosure::Reader;
 use crate::base::{Context, clock};
 use quorum_api::extensible::Fields;
@@ -9,7 +8,6 @@ use quorum_api::requests::{RollNode, RollState, RollStatus};
 use quorum_core::node::{Node, Now};
 use quorum_core::placement::TurnProgress;
 use quorum_core::roll::{End, Stage};
-use quorum_core::views::Views;
 
 pub(crate) fn show(cx: &Context, ask: Ask) {
     let (node, now) = (cx.node.take_snapshot(), clock());
@@ -75,10 +73,4 @@ fn summary(turns: &[TurnProgress]) -> String {
     let next = in_stage(Stage::Pending).find(|one| one.detail.is_none());
     line.extend(next.map(|one| format!("; next: {}", one.node)));
     line
-}
-
-/// Returns a condition if the roll has halted.
-pub(crate) fn condition(views: &Views) -> Option<Condition> {
-    let why = views.open_roll()?.halted.clone()?;
-    Some(ClusterDetails::RollHalted { why }.into_condition())
 }

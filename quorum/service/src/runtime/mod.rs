@@ -73,7 +73,7 @@ use crate::secrets::log_key::LogKeyKeeper;
 use crate::status::alarms::AlarmDriver;
 use crate::status::alerts::Alerts;
 use crate::status::builder::Sources;
-use crate::status::onsets::Onsets;
+use crate::status::view::SharedOnsets;
 use crate::watchdog::KeeperLink;
 use events::Input;
 use node_watch::NodeWatch;
@@ -146,7 +146,7 @@ pub struct Service {
     type_probes: Scheduled<TypeProbes>,
     fault_publisher: Scheduled<FaultPublisher>,
     alarms: Scheduled<AlarmDriver>,
-    onsets: Onsets,
+    onsets: SharedOnsets,
     hosting: Scheduled<Hosting>,
     seat_sync: Scheduled<SeatSync>,
     profile: Scheduled<ProfileDriver>,

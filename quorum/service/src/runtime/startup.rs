@@ -360,7 +360,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
         host_rules: timers.add(crate::probes::host_rules::HostRules::default()),
         open_files: timers.add(crate::probes::open_files::OpenFiles::default()),
         type_probes: timers.add(crate::probes::kinds::TypeProbes::default()),
-        onsets: crate::status::onsets::Onsets::default(),
+        onsets: crate::status::view::SharedOnsets::default(),
         alarms: timers.add(crate::status::alarms::AlarmDriver::start(
             &places.state,
             cluster,

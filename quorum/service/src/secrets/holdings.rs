@@ -3,13 +3,13 @@
 use super::store;
 use crate::base::Context;
 use crate::base::client::Ask;
-use crate::base::conditions::{ClusterDetails, Condition};
 use crate::base::secrets::{Holdings, SecretValue};
 use quorum_api::extensible::Fields;
 use quorum_api::requests::{SecretInfo, SecretList};
 use quorum_arbiter::host::node_files::Places;
 use quorum_core::ids::NodeNumber;
 use quorum_core::secret::{self, SecretId, SecretUse};
+use quorum_core::verdict::{ClusterDetails, Condition};
 use quorum_core::views::Subset;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -7,7 +7,7 @@ mod shared_record;
 
 use super::alerts::Alerts;
 use super::builder::Sources;
-use super::onsets::Onsets;
+use super::view::SharedOnsets;
 use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
 use crate::base::question::Question;
@@ -187,7 +187,7 @@ pub(crate) struct AlarmSources<'a> {
     pub(crate) disks: &'a Disks,
     pub(crate) hosting: &'a Hosting,
     pub(crate) history: &'a Recorder,
-    pub(crate) onsets: &'a Onsets,
+    pub(crate) onsets: &'a SharedOnsets,
 }
 
 impl Part for AlarmDriver {

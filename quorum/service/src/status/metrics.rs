@@ -7,7 +7,7 @@ use crate::base::client::Ask;
 use crate::probes::validity::Validity;
 use crate::status::builder::Sources;
 use crate::status::groups::GroupStatus;
-use crate::status::health::Assessment;
+use crate::status::view::Assessment;
 use quorum_api::documents::{DiskMetrics, GroupMetrics, Node, NodeMetrics, Status};
 use quorum_api::extensible::Fields;
 use quorum_api::prometheus;

@@ -1,25 +1,22 @@
-//! Builds the status and plan documents from a node's state.
+//! Shows the core's verdict and forecasts as documents.
 
-use super::groups::{self, GroupStatus};
-use super::health::Assessment;
-use super::nodes::{self, NodeStatus};
-use super::onsets::Onsets;
-use super::takeover;
-use crate::base::conditions::reported::log_damage::blocks_takeover;
-use crate::base::conditions::{ClusterDetails, Condition, NodeDetails};
+use super::groups::GroupStatus;
 use crate::base::journal::time_text;
-use crate::{disks, probes};
-use quorum_api::documents::{Disk, Fate, Health, HealthState, Hold, Plan, Status};
+use crate::disks;
+use crate::groups::guests;
+use quorum_api::documents::{self, Disk, Fate, Health, HealthState, Hold, Plan, Status};
 use quorum_api::extensible::Fields;
 use quorum_core::Instant;
 use quorum_core::conditions::Severity;
-use quorum_core::history::Entry;
 use quorum_core::membership::Role;
 use quorum_core::node::{Node, Now, hold_left};
 use quorum_core::placement::{Facts, Votes, WhatIf};
 use quorum_core::times::ClusterTimes;
+use quorum_core::verdict::{self, Condition, Evidence, NodeVerdict, Onsets, Outlook, Situation};
+use quorum_net::hosted::lock;
 use quorum_net::seat::Seat;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 pub(super) fn ms(span: Duration) -> u64 {
@@ -29,18 +26,27 @@ pub(super) fn ms(span: Duration) -> u64 {
 /// Receives the status of one group after another.
 pub(crate) type GroupSink<'a> = &'a mut dyn FnMut(GroupStatus);
 
-/// What the parts of the service know beyond the node's snapshot.
+/// The record that the assessments of all threads share.
+pub(crate) type SharedOnsets = Arc<Mutex<Onsets>>;
+
+/// What a status needs beyond the node's snapshot.
 #[derive(Default)]
-pub(super) struct Evidence {
-    pub(super) conditions: Vec<Condition>,
+pub(super) struct Inputs {
+    pub(super) evidence: Evidence,
     /// When this node last proved that it owns the quorum disk.
     pub(super) proof: Option<Instant>,
-    pub(super) votes: Votes,
-    /// The ongoing outage of each group that has one.
-    pub(super) outages: BTreeMap<String, Entry>,
-    /// The members whose list of faults has not arrived.
-    pub(super) unreported: Vec<String>,
-    pub(super) onsets: Onsets,
+    pub(super) onsets: SharedOnsets,
+}
+
+/// A verdict with its document.
+pub(crate) struct Assessment {
+    /// All conditions, the worst first.
+    pub(crate) conditions: Vec<Condition>,
+    pub(crate) situation: Situation,
+    /// The status without its list of groups.
+    pub(crate) status: Status,
+    /// See [`verdict::Verdict::is_at_risk`].
+    pub(crate) is_at_risk: Option<bool>,
 }
 
 /// Returns the status and the conditions of the whole cluster.
@@ -51,105 +57,64 @@ pub(super) fn assess(
     node: &Node,
     seat: &Seat,
     now: Now,
-    evidence: &Evidence,
+    inputs: &Inputs,
     on_group: GroupSink<'_>,
 ) -> Assessment {
-    let status = outline(node, seat, now, evidence);
-    let (views, seen, votes) = (node.views(), node.facts(now.at), &evidence.votes);
-    let nodes = nodes::all(
-        node,
-        &seen,
-        now,
-        status.owner.as_deref(),
-        &evidence.conditions,
-    );
-    let has_owner = status.owner.is_some();
-
-    let mut found = common_conditions(node, &seen, &status, &nodes, now, evidence);
-
-    // Show no failover target if the node's failure would cause a loss of quorum.
-    let is_stuck = !has_owner || evidence.conditions.iter().any(blocks_takeover);
-    let is_vital = |name: &&str| is_stuck || votes.quorum_loss_without(name).is_some();
-    let names = nodes.iter().map(|one| one.document.name.as_str());
-    let vital = BTreeSet::from_iter(names.filter(is_vital));
-    let mut serving = BTreeMap::new();
-    for (settings, mut group) in groups::all(node, &seen, now) {
-        if group.document.wanted {
-            let outage = evidence.outages.get(&settings.name);
-            found.extend(group.running_condition(views, settings, outage));
-            found.extend(group.takeover_condition(&nodes, settings));
-        }
-        if let Some(parent) = settings.parent().filter(|_| group.is_serving) {
-            *serving.entry(parent).or_default() += 1;
-        }
-        if settings.node().is_some_and(|on| vital.contains(on)) {
-            group.document.next = None;
-        }
-        on_group(group);
+    let (mut status, seen) = (outline(node, seat, now, inputs), node.facts(now.at));
+    let mut found = verdict::assess(node, &seen, now, &inputs.evidence, &mut |group| {
+        on_group(GroupStatus::new(&seen, group));
+    });
+    lock(&inputs.onsets).date(&mut found.conditions, now);
+    let state = match found.worst {
+        None | Some(Severity::Warning) => HealthState::Healthy,
+        Some(Severity::Degraded) => HealthState::Degraded,
+        Some(Severity::Down) => HealthState::Down,
+    };
+    status.nodes = node_documents(node, &seen, now, &status, found.nodes);
+    status.healthy = state == HealthState::Healthy;
+    status.health = Health::new(state, found.summary);
+    (status.problems, status.headline) = (found.problems, found.headline);
+    Assessment {
+        conditions: found.conditions,
+        situation: found.situation,
+        status,
+        is_at_risk: found.is_at_risk,
     }
-    super::onsets::skip_failed_starts(&mut found, node.replica().database());
-    super::instances::assess_parents(node, now, &serving, &mut found);
-    found.extend(views.broken.iter().map(|value| {
-        let (key, why) = (value.key.clone(), value.why.clone());
-        ClusterDetails::InvalidValue { key, why }.into_condition()
-    }));
-    if !found.iter().any(Condition::is_problem) {
-        found.extend(takeover::unproven(node, now, evidence));
-    }
-    evidence.onsets.date(&mut found, now);
-    takeover::mark_pending(&mut found, now);
-    Assessment::new(status, nodes, found, votes)
 }
 
-/// Returns the problems of [`assess`], except those that need the status of every group.
-pub(super) fn common_problems(
-    node: &Node,
-    seat: &Seat,
-    now: Now,
-    evidence: &Evidence,
-) -> Vec<Condition> {
-    let (status, seen) = (outline(node, seat, now, evidence), node.facts(now.at));
-    let nodes = nodes::all(
-        node,
-        &seen,
-        now,
-        status.owner.as_deref(),
-        &evidence.conditions,
-    );
-    let mut found = common_conditions(node, &seen, &status, &nodes, now, evidence);
-    found.retain(Condition::is_problem);
-    found.sort_by_key(|one| std::cmp::Reverse(one.severity));
-    evidence.onsets.date_part(&mut found, now);
-    found
-}
-
-fn common_conditions(
+fn node_documents(
     node: &Node,
     seen: &Facts,
-    status: &Status,
-    nodes: &[NodeStatus],
     now: Now,
-    evidence: &Evidence,
-) -> Vec<Condition> {
-    let (votes, has_owner) = (&evidence.votes, status.owner.is_some());
-    let mut found = Vec::from_iter(crate::membership::profile::condition(node, now.at));
-    found.extend(lost_quorum(node, votes).filter(|_| !has_owner));
-    found.extend_from_slice(&evidence.conditions);
-    found.extend(own_membership(node, status, now, &evidence.conditions));
-    found.extend(machine_conditions(
-        node,
-        status,
-        nodes,
-        now,
-        &evidence.conditions,
-    ));
-    found.extend(part_conditions(node, seen, now, votes, has_owner));
-    found
+    status: &Status,
+    nodes: Vec<NodeVerdict>,
+) -> Vec<documents::Node> {
+    let avoided = seen.quarantined_nodes(node.replica().database(), now.clock);
+    let (views, counts_room) = (node.views(), guests::tracks_capacity(node));
+    let documents = nodes.into_iter().filter_map(|one| {
+        let settings = views.nodes.get(&one.name)?;
+        Some(documents::Node {
+            number: one.number.0,
+            state: one.state.name().to_owned(),
+            owner: status.owner.as_ref() == Some(&one.name),
+            leaving: one.is_leaving,
+            groups: views
+                .groups_on(&one.name)
+                .map(|group| group.name.clone())
+                .collect(),
+            for_ms: one.for_ms,
+            addresses: settings.addresses.clone(),
+            avoided: avoided.contains(&one.name),
+            room: counts_room.then(|| guests::node_capacity_usage(node, seen, settings)),
+            name: one.name,
+        })
+    });
+    documents.collect()
 }
 
 /// Returns the status without nodes, groups and problems.
-fn outline(node: &Node, seat: &Seat, now: Now, evidence: &Evidence) -> Status {
-    let cluster = &node.views().cluster;
+fn outline(node: &Node, seat: &Seat, now: Now, inputs: &Inputs) -> Status {
+    let (cluster, evidence) = (&node.views().cluster, &inputs.evidence);
     let (role, owner) = match node.role(now.at) {
         Role::Owner { .. } => ("owner", node.name_of(seat.number())),
         Role::Member { owner } => ("member", node.name_of(owner)),
@@ -167,7 +132,7 @@ fn outline(node: &Node, seat: &Seat, now: Now, evidence: &Evidence) -> Status {
         disk: Disk {
             name: seat.disk.clone(),
             wwid: disks::wwid_of(seat, cluster),
-            proof_age_ms: evidence.proof.map(|at| ms(now.at.saturating_since(at))),
+            proof_age_ms: inputs.proof.map(|at| ms(now.at.saturating_since(at))),
         },
         disks: cluster.disks.as_ref().map(|set| match owner {
             Some(_) => disks::with_damage(disks::disk_set_document(set), &evidence.conditions),
@@ -190,113 +155,6 @@ fn outline(node: &Node, seat: &Seat, now: Now, evidence: &Evidence) -> Status {
     })
 }
 
-/// Explains the lack of an owner, if a lack of votes can be its cause.
-fn lost_quorum(node: &Node, votes: &Votes) -> Option<Condition> {
-    let details = match votes.current_quorum_loss() {
-        _ if node.has_left() => return None,
-        Some(loss) => ClusterDetails::QuorumLost {
-            why: loss.to_string(),
-            lost: loss.lost,
-        },
-        None if node.views().cluster.disks.is_some() => ClusterDetails::NoMajority,
-        None => return None,
-    };
-    Some(details.into_condition())
-}
-
-/// Returns a condition unless this node is a member that has caught up.
-fn own_membership(
-    node: &Node,
-    status: &Status,
-    now: Now,
-    known: &[Condition],
-) -> Option<Condition> {
-    if node.has_left() {
-        let cluster = status.cluster.clone();
-        return Some(NodeDetails::HasLeft { cluster }.about(&status.seen_by));
-    }
-    if status.owner.is_some() {
-        let is_behind = node.lease().acts_until == Instant::ZERO;
-        return is_behind.then(|| NodeDetails::Behind.about(&status.seen_by));
-    }
-    let groups_continue = node.lease().runs(now.at);
-    let mut own = known
-        .iter()
-        .filter(|one| one.subject.name() == status.seen_by);
-    let defender = own.find_map(Condition::defender).map(str::to_owned);
-    let condition = ClusterDetails::NoOwner {
-        groups_continue,
-        defender,
-    }
-    .into_condition();
-    Some(if groups_continue {
-        condition.at_most(Severity::Degraded)
-    } else {
-        condition
-    })
-}
-
-/// Returns a condition for each quorum disk and node that is missing.
-fn machine_conditions(
-    node: &Node,
-    status: &Status,
-    nodes: &[NodeStatus],
-    now: Now,
-    known: &[Condition],
-) -> Vec<Condition> {
-    let set = node
-        .views()
-        .cluster
-        .disks
-        .iter()
-        .filter(|_| status.owner.is_some());
-    let mut found = Vec::from_iter(set.flat_map(|set| disks::unresponsive_disks(set, known)));
-    // A node that has had no link since boot has a more specific condition.
-    if node.is_isolated() && !node.waits_for_link() && nodes.len() > 1 {
-        found.push(NodeDetails::Isolated.about(&status.seen_by));
-    }
-    // So has a node that a recovery went without.
-    let is_new = |one: &Condition| {
-        let mut known = known.iter();
-        !known.any(|other| other.kind == one.kind && other.subject == one.subject)
-    };
-    found.extend(nodes::offline(node, nodes, now).filter(is_new));
-    found.extend(nodes::lagging(node, now));
-    found
-}
-
-/// Returns the conditions that the parts derive from the database and the nodes' reports.
-fn part_conditions(
-    node: &Node,
-    seen: &Facts,
-    now: Now,
-    votes: &Votes,
-    has_owner: bool,
-) -> Vec<Condition> {
-    let (views, mut found) = (node.views(), Vec::new());
-    found.extend(crate::groups::guests::conditions(node, seen));
-    if has_owner {
-        found.extend(super::absence::conditions(node, seen, now));
-        found.extend(takeover::no_witness(views, votes));
-        found.extend(nodes::missing_connections(views, seen, votes));
-        found.extend(crate::membership::references::conditions(node, seen));
-    }
-    found.extend(crate::watchdog::requests::conditions(views));
-    found.extend(super::fencing::conditions(views));
-    found.extend(probes::state_directory::conditions(seen));
-    if let Some(why) = node.replica().database().low_space_warning() {
-        found.push(ClusterDetails::DatabaseFull { why }.into_condition());
-    }
-    found.extend(probes::certificate::conditions(seen));
-    found.extend(super::storage::conditions(views, seen));
-    found.extend(crate::power::status::conditions(views, seen));
-    found.extend(probes::missing_mounts::conditions(seen));
-    found.extend(crate::roll::status::condition(views));
-    // Without an owner, these may only reflect that this node is cut off.
-    found.retain(|one| has_owner || !one.suggests_confirmation());
-    found
-}
-
 /// Predicts which node would take over each group, and when.
 pub(crate) fn predict_failover(
     node: &Node,
@@ -306,33 +164,12 @@ pub(crate) fn predict_failover(
     text: String,
     what: &WhatIf,
 ) -> Plan {
-    let seen = node.facts(now.at);
-    let delay = seen.takeover_delay(node.views(), what).unwrap_or_default();
-    let failover_ms = |group: &str| {
-        let group = node.views().groups.get(group);
-        ms(super::fencing::failover_time(times, node.views(), group) + delay)
-    };
-    let forecast = seen.forecast(votes, node.replica().database(), now.clock, what);
-    let is_bound = |name: &str| {
-        node.views()
-            .groups
-            .get(name)
-            .is_some_and(|one| one.bound_node().is_some())
-    };
-    let is_absorbed = forecast
-        .fates
-        .iter()
-        .all(|fate| fate.to.is_some() || is_bound(&fate.group));
+    let outlook = verdict::forecast(node, times, now, votes, what);
     let is_of_node = matches!(what, WhatIf::NodeFails(_));
-    let fates = forecast.fates.into_iter().map(|fate| Fate {
-        after_ms: (fate.is_lost && fate.to.is_some()).then(|| failover_ms(&fate.group)),
-        // The planner's reason would call the node offline, although that is only supposed.
-        why: match &fate.from {
-            Some(home) if fate.is_lost && is_bound(&fate.group) => {
-                Some(format!("runs only on {home}"))
-            }
-            _ => fate.why,
-        },
+    let remarks = Vec::from_iter(rival_remark(&outlook));
+    let fates = outlook.fates.into_iter().map(|(fate, after)| Fate {
+        after_ms: after.map(ms),
+        why: fate.why,
         group: fate.group,
         from: fate.from,
         to: fate.to,
@@ -340,12 +177,32 @@ pub(crate) fn predict_failover(
     Plan::from(Fields::<Plan> {
         what: text,
         groups: fates.collect(),
-        absorbed: (is_of_node && crate::groups::guests::tracks_capacity(node))
-            .then_some(is_absorbed),
+        absorbed: (is_of_node && guests::tracks_capacity(node)).then_some(outlook.is_absorbed),
         fencing: BTreeMap::new(),
         conditions: Vec::new(),
-        remarks: Vec::new(),
+        remarks,
     })
+}
+
+/// Says what would be different if another node won the quorum disk.
+fn rival_remark(outlook: &Outlook) -> Option<String> {
+    const NAMED_MAX: usize = 5;
+    let (rival, fates) = outlook.rival.as_ref()?;
+    let usual = BTreeMap::from_iter(outlook.fates.iter().map(|(one, _)| (&one.group, &one.to)));
+    let differing = fates
+        .iter()
+        .filter(|one| usual.get(&one.group) != Some(&&one.to));
+    let mut effects = Vec::from_iter(differing.map(|one| match &one.to {
+        Some(to) => format!("{} goes to {to}", one.group),
+        None => format!("{} stays down", one.group),
+    }));
+    if effects.len() > NAMED_MAX {
+        effects.splice(NAMED_MAX.., ["...".to_owned()]);
+    }
+    let effects = Some(effects.join(", ")).filter(|text| !text.is_empty())?;
+    Some(format!(
+        "{rival} may win the quorum disk instead. Then {effects}"
+    ))
 }
 
 #[cfg(test)]

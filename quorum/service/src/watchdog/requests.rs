@@ -2,7 +2,6 @@
 
 use crate::base::Context;
 use crate::base::changes::{Goal, ParsedChange};
-use crate::base::conditions::{Condition, NodeDetails};
 use crate::disks::hosting::Hosting;
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
@@ -11,6 +10,7 @@ use quorum_api::requests::{NodeWatchdog, RemoveWatchdog, SetWatchdog, TestWatchd
 use quorum_core::Step;
 use quorum_core::change::{Setting, Verb, code};
 use quorum_core::fencing::FencingWait;
+use quorum_core::verdict::unusable_watchdog;
 use quorum_core::views::Views;
 use quorum_core::watchdog::Watchdog;
 
@@ -101,33 +101,13 @@ fn describe(node: &str, watchdog: &Watchdog) -> String {
              takes {:.1} s longer",
             wait.as_secs_f64()
         ),
-        Err(why) => unusable(node, watchdog, why).text(node),
+        Err(why) => unusable_watchdog(node, watchdog, why).advice(node).text,
     }
-}
-
-fn unusable(node: &str, watchdog: &Watchdog, why: &str) -> NodeDetails {
-    let why = why.to_owned();
-    if watchdog.check.is_none() {
-        return NodeDetails::WatchdogUnchecked { why };
-    }
-    let remedy = watchdog.remedy(node);
-    NodeDetails::WatchdogUnusable { why, remedy }
 }
 
 fn all(views: &Views) -> impl Iterator<Item = (&String, &Watchdog)> {
     let nodes = views.nodes.values().filter(|node| !node.evicted);
     nodes.filter_map(|node| Some((&node.name, node.watchdog.as_ref()?)))
-}
-
-/// Returns a condition for each watchdog that is set but protects nothing, or is being tested.
-pub(crate) fn conditions(views: &Views) -> impl Iterator<Item = Condition> {
-    all(views).filter_map(|(node, watchdog)| {
-        let details = match watchdog.pending_test {
-            Some(_) => NodeDetails::WatchdogInTest,
-            None => unusable(node, watchdog, watchdog.wait().err()?),
-        };
-        Some(details.about(node))
-    })
 }
 
 pub(crate) fn list(views: &Views) -> Watchdogs {

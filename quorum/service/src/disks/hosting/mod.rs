@@ -20,7 +20,7 @@ pub(crate) mod stopping;
 pub(crate) mod votes;
 pub(crate) mod witnesses;
 
-use crate::base::conditions::{Condition, DiskDetails, Machine};
+use crate::base::conditions::machine_of;
 use crate::base::journal::Journal;
 use crate::base::schedule::{Part, Topics, Wait};
 use crate::base::{Context, ServeError};
@@ -39,6 +39,7 @@ use quorum_core::ids::ClusterId;
 use quorum_core::membership::{FoundAddresses, Role};
 use quorum_core::node::node_directory;
 use quorum_core::times::Times;
+use quorum_core::verdict::{Condition, DiskDetails};
 use quorum_net::hosted::{Caller, DiskName, HostKind, Label, Probes};
 use quorum_net::identity::Identity;
 use quorum_net::seat::Seat;
@@ -212,7 +213,7 @@ impl Hosting {
             let (disk, host) = (one.disk.to_string(), one.disk.machine());
             let name = disk.split('@').next()?.to_owned();
             let condition = DiskDetails::HostNotResponding { disk, host, why }.about(&name);
-            Some(condition.explained_by(Some(Machine::hosting(&one.disk))))
+            Some(condition.explained_by(Some(machine_of(&one.disk))))
         });
         troubles.collect()
     }

@@ -1,6 +1,5 @@
 //! The copies of replicated groups, for `qctl status`.
 
-use crate::base::conditions::{Condition, GroupDetails, Machine};
 use crate::base::journal::time_text;
 use crate::base::{Context, clock};
 use crate::groups::copies::Replication;
@@ -8,6 +7,7 @@ use quorum_api::extensible::Fields;
 use quorum_api::requests::DataCopy;
 use quorum_core::copies::unaccepted_async_loss;
 use quorum_core::kinds::TypeFacts;
+use quorum_core::verdict::{Condition, GroupDetails, Machine};
 use quorum_core::views::{Group, Node};
 
 #[derive(Clone, Copy, PartialEq, Eq)]

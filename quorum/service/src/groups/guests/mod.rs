@@ -17,18 +17,16 @@ pub(crate) use following::Guests;
 pub(crate) use watch::Report;
 
 use crate::base::Context;
-use crate::base::conditions::{Condition, GroupDetails};
 use crate::base::event_text::new_event;
 use quorum_api::documents::{Resource, Room};
 use quorum_api::extensible::Fields;
-use quorum_core::foreign_guests::{missing_from, sighted_guests};
 use quorum_core::guest::Notice;
-use quorum_core::migration::{Stage, Step, group_of_side};
+use quorum_core::migration::group_of_side;
+use quorum_core::node::Node;
 use quorum_core::node::compat::GuestRemark;
-use quorum_core::node::{Endpoint, Node};
 use quorum_core::placement::{Facts, used_capacity};
 use quorum_core::resource::ResourceUpdate;
-use quorum_core::views::{self, Group, Size, Subset};
+use quorum_core::views::{self, Group, Size};
 use std::collections::BTreeMap;
 
 /// Memory reserved for the host, in MiB, in addition to a sixteenth of its total.
@@ -63,65 +61,6 @@ pub(crate) fn node_capacity_usage(node: &Node, seen: &Facts, one: &views::Node) 
         processors: all.processors,
         processors_taken: taken.processors,
     })
-}
-
-/// Returns the status suffix for a guest that is migrating or has failed to migrate. It follows
-/// text such as "is online on a", where `a` is a node.
-pub(crate) fn migration_status(node: &Node, group: &Group) -> Option<String> {
-    let here = node.views().nodes.get(group.node()?)?;
-    let Some(open) = &group.migration else {
-        if let Some(to) = &group.target {
-            return Some(format!(", and is queued for live migration to {to}"));
-        }
-        let (failure, why) = group.stayed.last().zip(group.stayed_why.as_ref())?;
-        return here
-            .is_withdrawn()
-            .then(|| format!(", but its live migration to {} failed: {why}", failure.node));
-    };
-    let source = Endpoint::Source(group.name.clone());
-    let progress = node.reports().get(&here.number).and_then(|state| {
-        let steps = &state.endpoints.get(&source)?.remarks;
-        steps.get(Step::Send.name()).map(ToString::to_string)
-    });
-    let how = match open.stage {
-        Stage::Check => "both nodes are running pre-migration checks",
-        Stage::Quiet => "its other resources are stopping",
-        Stage::Copy => progress.as_deref().unwrap_or("the transfer is starting"),
-        Stage::Cancel | Stage::Resume => "the migration is being aborted",
-        Stage::Switched => return None,
-    };
-    Some(format!(", and is moving live to {}: {how}", open.to))
-}
-
-/// Returns the guest notices that make the cluster unhealthy, and the guests that no node reports.
-pub(crate) fn conditions(node: &Node, seen: &Facts) -> Vec<Condition> {
-    let (views, mut found) = (node.views(), Vec::new());
-    for group in views.groups_in(Subset::WithGuest) {
-        for (notice, can_adopt) in [(Notice::Foreign, true), (Notice::Fault, false)] {
-            for (node, why) in seen.notices(notice, &group.name) {
-                let (node, why) = (node.to_owned(), why.to_owned());
-                let details = if can_adopt {
-                    GroupDetails::AdoptableGuest { node, why }
-                } else {
-                    GroupDetails::GuestFault { node, why }
-                };
-                found.push(details.about(&group.name));
-            }
-        }
-    }
-    for (group, nodes) in sighted_guests(views) {
-        let missing =
-            missing_from(group).map(|node| GroupDetails::GuestMissing { node: node.into() });
-        let lost = nodes.into_iter().filter(|node| !seen.is_member(node));
-        let lost = lost.map(|node| GroupDetails::GuestUnreported { node: node.into() });
-        found.extend(
-            missing
-                .into_iter()
-                .chain(lost)
-                .map(|one| one.about(&group.name).unknown()),
-        );
-    }
-    found
 }
 
 /// Appends the nodes' warnings to the status message of the group's first guest.

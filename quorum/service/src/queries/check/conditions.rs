@@ -2,9 +2,10 @@
 
 use super::Finding;
 use super::findings::Comparison;
-use crate::base::conditions::{Condition, Details, NodeDetails};
+use crate::base::node_faults::NodeFault;
 use quorum_arbiter::disk::disk_fit::Fit;
 use quorum_core::conditions::{Kind, Subject};
+use quorum_core::verdict::{Condition, Details, NodeDetails};
 use std::time::Duration;
 
 /// Maximum number of findings that repeat the status. The nodes' own faults are all listed.
@@ -15,7 +16,7 @@ impl Comparison<'_> {
         let mut others = Vec::new();
         for condition in conditions {
             let name = condition.subject.name();
-            if let Details::Reported(fault) = &condition.details {
+            if let Some(fault) = NodeFault::of(condition) {
                 if condition.kind == Kind::DiskSlow && self.has_found_slow_disk(name)
                     || self.has_rehearsed(name, fault)
                 {

@@ -2,7 +2,6 @@
 
 use super::Finding;
 use super::self_check::Look;
-use crate::base::conditions::NodeDetails;
 use crate::base::conditions::reported::slow_disk;
 use crate::disks;
 use crate::history::latency::fast_profile_finding;
@@ -10,6 +9,7 @@ use quorum_api::documents::Versions;
 use quorum_arbiter::disk::disk_fit;
 use quorum_arbiter::disk::disk_fit::Fit;
 use quorum_core::times::{ClusterTimes, Profile};
+use quorum_core::verdict::NodeDetails;
 use quorum_core::views::{Content, DiskSet, Views};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -166,7 +166,7 @@ impl Comparison<'_> {
     fn state_issues(&self) -> impl Iterator<Item = Issue> {
         self.self_checks().filter_map(|(node, check)| {
             let why = check.state_fault.clone()?;
-            let text = NodeDetails::StateDirectory { why }.text(node);
+            let text = NodeDetails::StateDirectory { why }.advice(node).text;
             Some(Issue(
                 text,
                 format!("free up space on {node}, or repair that file system"),

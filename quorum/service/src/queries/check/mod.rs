@@ -209,7 +209,7 @@ fn compare_self_checks(
     let (views, versions) = (cx.node.views().clone(), versions.document(cx, hosting));
     let (cluster, seen_by) = (cx.seat.name.clone(), cx.name_of(cx.me));
     let (has_owner, excluded) = (cx.facts().has_owner, cx.excluded_nodes());
-    let is_profile_changing = crate::membership::profile::open_change(&cx.node, now()).is_some();
+    let is_profile_changing = quorum_core::verdict::open_profile_change(&cx.node, now()).is_some();
     let assess = sources.assessment(clock());
     move || {
         let compared = Comparison {

@@ -4,9 +4,10 @@
 use super::Finding;
 use super::warnings::warning;
 use crate::power::status::test_warnings;
-use crate::status::fencing::{shortfall, storage_names};
+use crate::status::fencing::storage_names;
 use quorum_core::fencing::lease_only_nodes;
 use quorum_core::kinds::TypeFacts;
+use quorum_core::verdict::shortfall;
 use quorum_core::views::{Group, Views};
 
 pub(super) fn warnings(views: &Views) -> impl Iterator<Item = Finding> {

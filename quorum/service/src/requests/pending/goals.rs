@@ -5,7 +5,6 @@ use crate::base::changes::Goal;
 use crate::base::{Context, clock};
 use crate::disks::hosting::Hosting;
 use crate::power;
-use crate::status::resources::Resources;
 use crate::watchdog::requests as watchdog;
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
@@ -15,6 +14,7 @@ use quorum_core::guest::ADOPT;
 use quorum_core::ids::Position;
 use quorum_core::placement::{Standing, State, Wait};
 use quorum_core::update::Record;
+use quorum_core::verdict::Resources;
 use quorum_core::views::{Group, Subset};
 use quorum_core::{Step, advice};
 
@@ -32,7 +32,7 @@ pub(super) fn unmet_condition(cx: &Context, goal: &Goal) -> Option<String> {
             let view = cx.node.views().groups.get(group)?;
             if let (State::Online(_), Some(how)) = (
                 &state,
-                crate::groups::guests::migration_status(&cx.node, view),
+                quorum_core::verdict::migration_status(&cx.node, view),
             ) && (view.migration.is_some() || view.target.is_some())
             {
                 return Some(format!("{group}, which {state}{how}"));
@@ -153,7 +153,7 @@ fn remaining_groups_error(cx: &Context, node: &str) -> Option<Problem> {
     let first = stays.first()?;
     let guests = stays.iter().filter_map(|name| {
         let how =
-            crate::groups::guests::migration_status(&cx.node, cx.node.views().groups.get(*name)?)?;
+            quorum_core::verdict::migration_status(&cx.node, cx.node.views().groups.get(*name)?)?;
         Some(format!("{name} is still on {node}{how}"))
     });
     let guests: Vec<String> = guests.collect();

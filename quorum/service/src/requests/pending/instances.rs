@@ -3,11 +3,11 @@
 use super::goals;
 use crate::base::changes::Goal;
 use crate::base::{Context, clock};
-use crate::status::instances::{states, summary};
-use crate::status::resources::Resources;
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
 use quorum_core::placement::State;
+use quorum_core::verdict::Resources;
+use quorum_core::verdict::{instance_states, parent_verdict};
 use quorum_core::views::Group;
 use quorum_core::{Step, advice};
 
@@ -29,20 +29,29 @@ pub(super) fn unmet_condition(cx: &Context, parent: &Group) -> Option<String> {
                 .then(|| format!("{} to be deleted", parent.name))
         })
         .or_else(|| {
-            let next = summary(&cx.node, parent, &states(&cx.node, clock(), parent)).updating?;
+            let next = parent_verdict(
+                &cx.node,
+                parent,
+                &instance_states(&cx.node, clock(), parent),
+            )
+            .updating?;
             Some(format!("the update of {next}"))
         })
 }
 
 pub(super) fn goal_result(cx: &Context, parent: &Group) -> String {
-    let summary = summary(&cx.node, parent, &states(&cx.node, clock(), parent));
+    let summary = parent_verdict(
+        &cx.node,
+        parent,
+        &instance_states(&cx.node, clock(), parent),
+    );
     format!("{} {}", parent.name, summary.why)
 }
 
 /// Returns an error if an instance has failed, or none is online. Too few nodes are not an error.
 pub(super) fn missed_goal_error(cx: &Context, parent: &Group) -> Option<Problem> {
-    let states = states(&cx.node, clock(), parent);
-    let summary = summary(&cx.node, parent, &states);
+    let states = instance_states(&cx.node, clock(), parent);
+    let summary = parent_verdict(&cx.node, parent, &states);
     let failure = states.iter().find_map(|(one, state)| {
         if matches!(state, State::Failed(_) | State::Lacks(..)) {
             return Some(format!("; {} {state}", one.name));

@@ -1,13 +1,13 @@
 //! Queues, lists, cancels and expires the [late changes](crate::requests::late).
 
 use super::{PendingChange, PendingRequests, Requester, texts};
-use crate::base::conditions::{Condition, NodeDetails};
 use crate::base::{Context, clock, event_text};
 use crate::requests::late::reconstruct_command;
 use quorum_api::requests::Cancelled;
 use quorum_arbiter::host::now;
 use quorum_core::completion::{AbandonedChangeOutcome, Stage};
 use quorum_core::node::{ClientRequests, Delivery, QUEUE_TIME_MAX};
+use quorum_core::verdict::{Condition, NodeDetails};
 
 impl PendingChange {
     /// Ends the wait of a client or a late change. Returns the late change that takes its place.

@@ -3,15 +3,15 @@
 use super::notice_text;
 use super::shared_record::{Format, SharedRecord};
 use crate::base::Context;
-use crate::base::conditions::{Details, Machine};
 use crate::base::question::Question;
-use crate::status::health::Assessment;
+use crate::status::view::Assessment;
 use data_encoding::BASE64;
 use quorum_arbiter::host::now;
 use quorum_core::alarms::{Alarms, Episodes, Observation, Record, Symptom};
 use quorum_core::conditions::{Kind, Severity, Subject};
 use quorum_core::history::{self, Entry};
 use quorum_core::ids::{ClusterId, Incarnation, NodeNumber};
+use quorum_core::verdict::{Details, Machine};
 use quorum_core::{Instant, wire};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

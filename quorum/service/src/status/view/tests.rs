@@ -1,7 +1,6 @@
-use super::{Evidence, assess, predict_failover};
+use super::{Inputs, assess, predict_failover};
 use crate::status::encoder::StatusEncoder;
-use crate::status::resources::Resources;
-use crate::status::{fencing, instances, listing};
+use crate::status::{fencing, instances, listing, resources};
 use quorum_api::documents::Status;
 use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
@@ -14,6 +13,7 @@ use quorum_core::placement::{Clock, Votes, WhatIf};
 use quorum_core::resource::{GroupReport, GroupStage, State};
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::update::DatabaseReplica;
+use quorum_core::verdict::Resources;
 use quorum_core::views::objects_read;
 use quorum_net::seat::Seat;
 use std::collections::BTreeMap;
@@ -107,13 +107,13 @@ fn seat() -> Seat {
 /// none of them again.
 fn document(node: &Node) -> Status {
     let mut groups = Vec::new();
-    let mut found = assess(node, &seat(), now(), &Evidence::default(), &mut |group| {
+    let mut found = assess(node, &seat(), now(), &Inputs::default(), &mut |group| {
         groups.push(group.document);
     });
     found.status.groups = groups;
     found.status.fencing =
         fencing::documents(node, &times(), now(), node.views().groups.values()).collect();
-    found.status.conditions = listing::documents(&found.conditions);
+    found.status.conditions = listing::documents(&found.conditions, &found.situation, "/dev/sdb");
     found.status.parents = instances::documents(node, now());
     found.status
 }
@@ -187,7 +187,7 @@ fn running_resource_that_delegates_its_work_gets_a_warning() {
     };
     let mut node = node();
     node.message(now(), NodeNumber(2), Message::Reports(Reports::own(state)));
-    let server = &Resources::of(&node, &node.views().groups["g0"]).documents()["main"];
+    let server = &resources::documents(Resources::of(&node, &node.views().groups["g0"]))["main"];
     let warning = server.why.as_deref().unwrap_or_default();
     assert_eq!(server.state, "online");
     assert!(

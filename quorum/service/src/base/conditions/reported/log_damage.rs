@@ -1,7 +1,6 @@
 //! Damage that a node has found in the log of a quorum disk, and its wording.
 
-use super::{Describe, NodeFault};
-use crate::base::conditions::{Condition, Details};
+use super::Describe;
 use quorum_core::disks::LogFault;
 use serde::{Deserialize, Serialize};
 
@@ -56,23 +55,16 @@ impl Fault {
         }
     }
 
+    /// Returns the disk of a set, if its damage is certain.
+    pub(super) fn damaged_disk(&self) -> Option<&str> {
+        self.disk
+            .as_deref()
+            .filter(|_| self.stage != Stage::Unverified)
+    }
+
     pub(crate) fn blocks_takeover(&self) -> bool {
         self.stage == Stage::BlocksTakeover
     }
-}
-
-/// Returns whether one of `conditions` reports damage on this disk of a set.
-pub(crate) fn is_damaged(conditions: &[Condition], wwid: &str) -> bool {
-    conditions.iter().any(|condition| {
-        matches!(&condition.details, Details::Reported(NodeFault::LogDamage(fault))
-            if fault.stage != Stage::Unverified && fault.disk.as_deref() == Some(wwid))
-    })
-}
-
-/// Returns whether `condition` reports a log that a node has refused to take over.
-pub(crate) fn blocks_takeover(condition: &Condition) -> bool {
-    matches!(&condition.details, Details::Reported(NodeFault::LogDamage(fault))
-        if fault.blocks_takeover())
 }
 
 impl Describe for Fault {

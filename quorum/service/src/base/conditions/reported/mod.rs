@@ -21,9 +21,11 @@ pub(crate) mod teardown;
 use crate::base::event_text::new_event;
 use crate::base::journal::NewJournalEvent;
 use quorum_core::conditions::{Kind, Probe};
+use quorum_core::verdict::{Condition, HostFault};
 use quorum_resources::kinds::TypeFault;
 use quorum_resources::unfenced::ExposedWrites;
 use serde::{Deserialize, Deserializer, Serialize};
+use std::any::Any;
 
 /// A part of the service that reports faults.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -77,8 +79,8 @@ pub(crate) enum NodeFault {
     ResourceType(TypeFault),
 }
 
-impl NodeFault {
-    pub(crate) fn kind(&self) -> Kind {
+impl HostFault for NodeFault {
+    fn kind(&self) -> Kind {
         match self {
             Self::QuorumDisk(_) => Kind::QuorumDiskPath,
             Self::LogDamage(_) => Kind::LogDamaged,
@@ -100,6 +102,43 @@ impl NodeFault {
             Self::LostChanges(_) => Kind::ChangesLost,
             Self::Unknown => Kind::Unrecognized,
         }
+    }
+
+    fn sentence(&self, node: &str) -> String {
+        self.wording().problem(node)
+    }
+
+    fn object(&self) -> Option<&str> {
+        let Self::SlowDisk(fault) = self else {
+            return None;
+        };
+        Some(&fault.disk)
+    }
+
+    fn defender(&self) -> Option<&str> {
+        let Self::Contention(contention::Fault::Waits { defender, .. }) = self else {
+            return None;
+        };
+        defender.as_deref()
+    }
+
+    fn damaged_disk(&self) -> Option<&str> {
+        let Self::LogDamage(fault) = self else {
+            return None;
+        };
+        fault.damaged_disk()
+    }
+
+    fn blocks_takeover(&self) -> bool {
+        matches!(self, Self::LogDamage(fault) if fault.blocks_takeover())
+    }
+}
+
+impl NodeFault {
+    /// Returns the fault behind `condition`, if a node has reported it.
+    pub(crate) fn of(condition: &Condition) -> Option<&Self> {
+        let fault: &dyn Any = condition.host_fault()?;
+        fault.downcast_ref()
     }
 
     pub(crate) fn wording(&self) -> &dyn Describe {

@@ -21,6 +21,7 @@ impl Describe for TypeFault {
 mod tests {
     use super::super::NodeFault;
     use quorum_core::conditions::Kind;
+    use quorum_core::verdict::HostFault;
 
     #[test]
     fn a_full_disk_is_a_value_on_the_wire() {

@@ -6,7 +6,7 @@ import { picture } from './feed.js';
 import { SEVERITY_TONES, configuredName, groupNamed, mayOperate, parentOf } from './standing.js';
 import { openWhy } from './why.js';
 import { withShortNames } from './witnesses.js';
-import { capital, clip, clock, count, fullStop, now, quoted, span, statementAndDetails, withoutLog } from './words.js';
+import { capital, clip, clock, count, fullStop, now, span, statementAndDetails, withoutLog } from './words.js';
 
 const SHOWN_MAX = 3;
 
@@ -56,23 +56,16 @@ function card({ tone = 'warn', title, since, reason, aside, command, action, why
 
 /** Keeps the service's order, except that maintenance comes before what is not down. */
 function cardsOf(status) {
-  const offline = status.conditions.filter(({ kind }) => kind === 'node-offline').map(({ subject }) => subject);
   const paused = status.nodes.filter(({ state }) => state === 'paused').map(({ name }) => name);
-  const listed = status.conditions.filter((one) => needsCard(one, offline, paused));
+  const listed = status.conditions.filter(needsCard);
   const { bad = [], warn = [] } = Object.groupBy(listed.map(ofCondition), ({ tone }) => tone);
   const all = [...bad, ...maintenance(status, paused), ...warn];
   return [...new Map(all.map((one) => [`${one.title} ${one.command}`, one])).values()];
 }
 
-/** The summary lists what follows from maintenance, a lost quorum or a missing machine. The cause has the card. */
-function needsCard({ kind, severity, machine, details }, offline, paused) {
-  if (severity === 'warning' || ['held', 'moving'].includes(details.reason)) return false;
-  if (kind === 'roll-halted') return !picture.roll?.halted;
-  if (kind === 'group-down') return Boolean(picture.status.owner);
-  if (kind === 'no-owner') return !picture.status.conditions.some((one) => one.details.reason === 'quorum-lost');
-  if (kind === 'no-failover-target' && paused.includes(machine)) return false;
-  return severity === 'down' || ['node-offline', 'node-fenced'].includes(kind) || !offline.includes(machine);
-}
+/** The service gives steps only to a cause; version 0.1.6 gives none. A halted roll has a panel of its own. */
+const needsCard = ({ kind, severity, steps }) =>
+  (steps ? steps.length > 0 : severity !== 'warning') && !(kind === 'roll-halted' && picture.roll?.halted);
 
 function maintenance({ hold, groups }, paused) {
   // A hold of the cluster shows every group as held. That of a parent does so for its instances.
@@ -101,60 +94,23 @@ function maintenance({ hold, groups }, paused) {
   ].filter(Boolean);
 }
 
-function ofCondition(condition) {
-  const [statement, reason] = statementAndDetails(withShortNames(condition.text));
+function ofCondition({ kind, severity, since, text, steps }) {
+  const [statement, reason] = statementAndDetails(withShortNames(text));
+  const { command, note, explains } = steps?.[0] ?? {};
   return {
-    tone: SEVERITY_TONES[condition.severity] ?? 'warn',
+    tone: SEVERITY_TONES[severity] ?? 'warn',
     title: capital(clip(statement, 200)),
-    since: Date.parse(condition.since),
+    since: Date.parse(since),
     reason,
-    ...(NEXT_STEPS[condition.kind] ?? whereToLook)(condition),
+    command,
+    aside: note && fullStop(note[0].toUpperCase() + note.slice(1)),
+    why: groupNamed(explains) ? { group: explains } : explains === 'disk' && { disk: true },
+    ...(kind === 'cluster-stopped' && STOPPED_CLUSTER),
   };
 }
 
-const ofDisk = () => ({ command: 'qctl why disk', why: { disk: true } });
-const ofNetworks = () => ({ command: 'qctl network list' });
-const showDisk = () => `qctl disk show ${quoted(picture.status.disk.name)}`;
-
-/** The next step for each kind of condition that has one of its own. */
-const NEXT_STEPS = {
-  'cluster-stopped': () => ({
-    title: 'The whole cluster was stopped',
-    command: 'qctl cluster start',
-    action: { verb: 'start-cluster', label: 'Start the cluster' },
-  }),
-  'has-left': ({ subject }) => ({ aside: `To rejoin, run the command on ${subject}.`, command: 'qctl cluster start' }),
-  'node-offline': ({ subject }) => ({
-    aside: picture.status.owner
-      ? `Switch ${subject} on. If it does not rejoin, or is gone for good, the command shows the steps.`
-      : 'This node may be the one that is cut off. First run the command on another.',
-    command: 'qctl status',
-  }),
-  'no-quorum': () => ({
-    aside: 'Start or reconnect the missing machines. If they are gone for good, the command shows how to recover.',
-    command: 'qctl status',
-  }),
-  'no-witness': () => ({ command: 'qctl witness --help' }),
-  'no-owner': ({ details }) => (details.defender ? ofNetworks() : { command: showDisk() }),
-  'runs-without-disk': () => ({
-    aside: 'Bring the disk back. Until then LEAVE ALL OTHER MACHINES OFF.',
-    command: showDisk(),
-  }),
-  'disk-not-responding': ({ machine }) => ({ command: machine ? 'qctl witness list' : 'qctl cluster disk list' }),
-  'disk-unusable': ofDisk,
-  'log-damaged': ofDisk,
-  'quorum-disk-path': ofDisk,
-  isolated: ofNetworks,
-  'network-lost': ofNetworks,
-  'roll-halted': () => ({ command: 'qctl roll status' }),
-  'resource-stopped': (condition) =>
-    condition.details.resource
-      ? { command: `qctl resource start ${configuredName(condition.subject)}.${condition.details.resource}` }
-      : whereToLook(condition),
+/** Every group has this condition, and all share one card. */
+const STOPPED_CLUSTER = {
+  title: 'The whole cluster was stopped',
+  action: { verb: 'start-cluster', label: 'Start the cluster' },
 };
-
-function whereToLook({ subject_type: type, subject, details }) {
-  if (type !== 'group') return { command: 'qctl cluster check' };
-  const group = details.instance ?? subject;
-  return { command: `qctl why ${group}`, why: groupNamed(group) && { group } };
-}

@@ -1,12 +1,13 @@
 //! The conditions of the cluster as a whole, and of its networks and secrets.
 
 use super::{Condition, Details, ProfileChanging};
-use quorum_core::conditions::{Kind, Subject};
+use crate::conditions::{Kind, Subject};
+use crate::{Advice, Step, advice};
 use serde::Serialize;
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(tag = "reason", rename_all = "kebab-case")]
-pub(crate) enum ClusterDetails {
+pub enum ClusterDetails {
     QuorumLost {
         lost: Vec<String>,
         why: String,
@@ -66,7 +67,7 @@ pub(crate) enum ClusterDetails {
 /// Why a failover cannot be promised, although no fault is known.
 #[derive(Clone, Debug, Serialize)]
 #[serde(untagged)]
-pub(crate) enum Unproven {
+pub enum Unproven {
     /// These members have not rehearsed a takeover, or have not sent their faults.
     Members { nodes: Vec<String> },
     /// The responding node expects no quorum if this one fails, and no condition has the cause yet.
@@ -74,7 +75,7 @@ pub(crate) enum Unproven {
 }
 
 impl ClusterDetails {
-    pub(crate) fn into_condition(self) -> Condition {
+    pub fn into_condition(self) -> Condition {
         let subject = match &self {
             Self::ReferenceUnprobed { network, .. }
             | Self::ReferenceLost { network, .. }
@@ -127,54 +128,51 @@ impl ClusterDetails {
         }
     }
 
-    pub(crate) fn text(&self) -> String {
+    pub fn advice(&self) -> Advice {
         match self {
-            Self::QuorumLost { why, .. } => why.clone(),
+            Self::QuorumLost { why, .. } => why.into(),
             Self::NoMajority => {
-                String::from("no quorum: no node holds a majority of the quorum disks")
+                Advice::from("no quorum: no node holds a majority of the quorum disks")
             }
             Self::NoOwner {
                 defender: Some(owner),
                 ..
-            } => format!(
-                "this node is cut off from {owner}, which owns the quorum disk and may be running \
-                 the groups"
+            } => advice!(
+                "this node is cut off from {owner}, which owns the quorum disk and may be \
+                 running the groups"
             ),
             Self::NoOwner {
                 groups_continue, ..
-            } => format!(
-                "nobody owns the quorum disk{}",
-                if *groups_continue {
-                    "; running groups continue"
-                } else {
-                    ""
-                }
-            ),
-            Self::NoSuccessor { owner } => format!(
+            } => Advice::from(if *groups_continue {
+                "nobody owns the quorum disk; running groups continue"
+            } else {
+                "nobody owns the quorum disk"
+            }),
+            Self::NoSuccessor { owner } => advice!(
                 "no node could replace the owner {owner}, because all other members have \
                  disk=no"
             ),
             Self::NoWitness { node } => {
-                format!("nothing fails over if {node} fails, because the cluster has no witness")
+                advice!("nothing fails over if {node} fails, because the cluster has no witness")
             }
             Self::Unproven(what) | Self::Pending(what) => match what {
                 Unproven::Members { nodes } => {
-                    format!("a takeover is not yet proven on {}", nodes.join(", "))
+                    advice!("a takeover is not yet proven on {}", nodes.join(", "))
                 }
-                Unproven::Quorum { node, why } => format!("if {node} fails, there is {why}"),
+                Unproven::Quorum { node, why } => advice!("if {node} fails, there is {why}"),
             },
-            Self::DatabaseFull { why } => why.clone(),
-            Self::InvalidValue { key, why } => format!("{key} {why}"),
-            Self::ProfileChanging(change) => change.text(),
-            Self::RollHalted { why } => format!("the roll has halted: {why}"),
+            Self::DatabaseFull { why } => why.into(),
+            Self::InvalidValue { key, why } => advice!("{key} {why}"),
+            Self::ProfileChanging(change) => change.text().into(),
+            Self::RollHalted { why } => advice!("the roll has halted: {why}"),
             Self::ReferenceUnprobed { network, node, why } => {
-                format!("{node} cannot probe the references of network {network}: {why}")
+                advice!("{node} cannot probe the references of network {network}: {why}")
             }
             Self::ReferenceLost {
                 network,
                 nodes,
                 references,
-            } => format!(
+            } => advice!(
                 "{} cannot reach {} on network {network}: check the switch port, the VLAN and \
                  the routes",
                 nodes.join(", "),
@@ -184,18 +182,19 @@ impl ClusterDetails {
                 network,
                 references,
                 ..
-            } => format!(
-                "no node reaches {} on network {network}: repair the reference, or run qctl \
-                 network set {network} reference=ADDRESS",
-                references.join(" or ")
+            } => advice!(
+                "no node reaches {} on network {network}: repair the reference, or run {}",
+                references.join(" or "),
+                Step::set_network(network, "reference=ADDRESS")
             ),
-            Self::SecretLost { secret } => format!(
-                "no online node has the secret {secret}; start a node that has it, or run: qctl \
-                 secret set {secret}"
+            Self::SecretLost { secret } => advice!(
+                "no online node has the secret {secret}; start a node that has it, or run: {}",
+                Step::set_secret(secret)
             ),
-            Self::SecretMissing { secret, nodes } => format!(
-                "the secret {secret} is missing on {}; if this persists, run qctl events there",
-                nodes.join(", ")
+            Self::SecretMissing { secret, nodes } => advice!(
+                "the secret {secret} is missing on {}; if this persists, run {} there",
+                nodes.join(", "),
+                Step::events()
             ),
         }
     }

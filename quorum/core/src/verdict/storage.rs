@@ -1,9 +1,9 @@
 //! The conditions of the groups' storage.
 
-use crate::base::conditions::{Condition, DiskDetails, GroupDetails, NodeDetails};
-use quorum_core::data_disks::{DiskProblem, problems};
-use quorum_core::placement::Facts;
-use quorum_core::views::Views;
+use super::details::{Condition, DiskDetails, GroupDetails, NodeDetails};
+use crate::data_disks::{DiskProblem, problems};
+use crate::placement::Facts;
+use crate::views::Views;
 
 pub(super) fn conditions(views: &Views, seen: &Facts) -> impl Iterator<Item = Condition> {
     let gates = seen.nodes.iter().flat_map(|(node, facts)| {

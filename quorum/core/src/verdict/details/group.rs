@@ -1,12 +1,13 @@
 //! The conditions of a group. A field `state` is the phrase that the status shows for the group.
 
 use super::{Condition, Details};
-use quorum_core::conditions::{Kind, Subject};
+use crate::conditions::{Kind, Subject};
+use crate::{Advice, Step, advice};
 use serde::Serialize;
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(tag = "reason", rename_all = "kebab-case")]
-pub(crate) enum GroupDetails {
+pub enum GroupDetails {
     ClusterStopped {
         state: String,
     },
@@ -36,6 +37,10 @@ pub(crate) enum GroupDetails {
         fault: ResourceFault,
     },
     NoTarget,
+    /// This node may win the quorum disk, which the group or one that it needs must follow.
+    StrandedBy {
+        node: String,
+    },
     /// A hold of the group or of the cluster prevents a failover.
     Held,
     /// An eviction has left the group a single node.
@@ -86,7 +91,7 @@ pub(crate) enum GroupDetails {
 }
 
 impl GroupDetails {
-    pub(crate) fn about(self, group: &str) -> Condition {
+    pub fn about(self, group: &str) -> Condition {
         Condition::new(Subject::Group(group.to_owned()), Details::Group(self))
     }
 
@@ -122,7 +127,9 @@ impl GroupDetails {
                 FaultKind::Check => Kind::CheckFailing,
                 FaultKind::Timer => Kind::JobFailing,
             },
-            Self::NoTarget | Self::Held | Self::Narrowed { .. } => Kind::NoFailoverTarget,
+            Self::NoTarget | Self::StrandedBy { .. } | Self::Held | Self::Narrowed { .. } => {
+                Kind::NoFailoverTarget
+            }
             Self::RequirementStopped { .. } => Kind::RequirementStopped,
             Self::CopyStale { .. } | Self::CopyNotReplicating { .. } => Kind::CopyStale,
             Self::CopyFault { .. } => Kind::CopyFault,
@@ -137,7 +144,7 @@ impl GroupDetails {
         }
     }
 
-    pub(crate) fn text(&self, name: &str) -> String {
+    pub fn advice(&self, name: &str) -> Advice {
         match self {
             Self::ClusterStopped { state }
             | Self::Down { state }
@@ -146,53 +153,58 @@ impl GroupDetails {
             | Self::LastInstance { state }
             | Self::UpdateHalted { state, .. }
             | Self::ResourceStopped { state, .. }
-            | Self::ResourceFault { state, .. } => format!("{name} {state}"),
-            Self::NoTarget => format!("{name} has nowhere to go"),
-            Self::Held => format!("{name} is held, so it does not fail over"),
-            Self::Narrowed { only } => format!(
+            | Self::ResourceFault { state, .. } => advice!("{name} {state}"),
+            Self::NoTarget => advice!("{name} has nowhere to go"),
+            Self::StrandedBy { node } => {
+                advice!("{name} has nowhere to go if {node} wins the quorum disk")
+            }
+            Self::Held => advice!("{name} is held, so it does not fail over"),
+            Self::Narrowed { only } => advice!(
                 "{name} has nowhere to go, because an eviction has left it with only={only}"
             ),
             Self::RequirementStopped { requirement } => {
-                format!("{name} could not start again, because {requirement} is stopped")
+                advice!("{name} could not start again, because {requirement} is stopped")
             }
-            Self::CopyStale { node } => format!("{name} has no current copy on {node}"),
+            Self::CopyStale { node } => advice!("{name} has no current copy on {node}"),
             Self::CopyNotReplicating { node } => {
-                format!("the asynchronous copy of {name} on {node} is not replicating")
+                advice!("the asynchronous copy of {name} on {node} is not replicating")
             }
-            Self::CopyFault { node, why } => format!("{name} on {node}: {why}"),
+            Self::CopyFault { node, why } => advice!("{name} on {node}: {why}"),
             Self::AdoptableGuest { why, .. } => {
-                format!("{name}: {why}. To keep it: qctl group adopt {name}")
+                advice!("{name}: {why}. To keep it: {}", Step::adopt_guest(name))
             }
-            Self::GuestUnreported { node } => format!(
+            Self::GuestUnreported { node } => advice!(
                 "{name}: a guest that the cluster did not start may still run on {node}. If it \
-                 does not: qctl group release {name} --node {node} --yes"
+                 does not: {}",
+                Step::release_group_confirmed(name, node)
             ),
-            Self::GuestMissing { node } => format!(
+            Self::GuestMissing { node } => advice!(
                 "a guest of {name} was migrated by hand from {node}, and no node reports it. If \
-                 it runs nowhere: qctl group release {name} --node {node} --yes"
+                 it runs nowhere: {}",
+                Step::release_group_confirmed(name, node)
             ),
             Self::GuestFault { why, .. }
             | Self::GateClosed { why, .. }
-            | Self::DisksUnprotected { why } => format!("{name}: {why}"),
-            Self::ReservationKept { node } => format!(
+            | Self::DisksUnprotected { why } => advice!("{name}: {why}"),
+            Self::ReservationKept { node } => advice!(
                 "the deleted group {name} {}",
-                quorum_core::data_disks::describe_kept_reservation(name, node)
+                crate::data_disks::describe_kept_reservation(name, node)
             ),
-            Self::FencingMissing { why, remedy } => format!("{name} {why}: {remedy}"),
+            Self::FencingMissing { why, remedy } => advice!("{name} {why}: {remedy}"),
         }
     }
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct ResourceFault {
-    pub(crate) kind: FaultKind,
-    pub(crate) resource: String,
-    pub(crate) reason: String,
+pub struct ResourceFault {
+    pub kind: FaultKind,
+    pub resource: String,
+    pub reason: String,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(into = "&str")]
-pub(crate) enum FaultKind {
+pub enum FaultKind {
     Failed,
     LeftOver,
     Check,

@@ -1,33 +1,32 @@
 //! Remembers when each condition began, from one assessment to the next.
 
-use crate::base::conditions::Condition;
-use quorum_core::Instant;
-use quorum_core::conditions::{Kind, Subject, Truth};
-use quorum_core::database::Database;
-use quorum_core::history::Ledger;
-use quorum_core::node::Now;
-use quorum_net::hosted::lock;
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use super::details::{ClusterDetails, Condition, Details};
+use crate::Instant;
+use crate::conditions::{Kind, Subject, Truth};
+use crate::database::Database;
+use crate::history::Ledger;
+use crate::node::Now;
+use std::collections::BTreeMap;
 
 /// A time that is computed from an age varies by the skew between reading the two clocks.
 const JITTER_MS: u64 = 100;
 
-/// The record that the assessments of all threads share.
-#[derive(Clone, Default)]
-pub(crate) struct Onsets(Arc<Mutex<Record>>);
+/// How long evidence may be missing before that is more than the wait after a start, in
+/// milliseconds.
+const PENDING_MS_MAX: u64 = 10_000;
 
-#[derive(Default)]
-struct Record {
+/// The beginning of each condition of the last verdict.
+#[derive(Debug, Default)]
+pub struct Onsets {
     assessed_at: Instant,
-    since_ms: HashMap<Key, u64>,
+    since_ms: BTreeMap<Key, u64>,
 }
 
 type Key = (Kind, Subject, Truth, String);
 
-impl Record {
-    fn date(&self, conditions: &mut [Condition], now: Now) -> HashMap<Key, u64> {
-        let mut since_ms = HashMap::with_capacity(conditions.len());
+impl Onsets {
+    fn dates(&self, conditions: &mut [Condition], now: Now) -> BTreeMap<Key, u64> {
+        let mut since_ms = BTreeMap::new();
         for one in conditions {
             let key = (one.kind, one.subject.clone(), one.status, one.object());
             let agrees = |known: &u64| {
@@ -44,24 +43,32 @@ impl Record {
         }
         since_ms
     }
-}
 
-impl Onsets {
-    /// Dates a part of the set, which cannot show what has ended.
-    pub(super) fn date_part(&self, conditions: &mut [Condition], now: Now) {
-        lock(&self.0).date(conditions, now);
+    /// Dates every condition of a verdict, marks the evidence that is missing only briefly, and
+    /// forgets what has ended.
+    pub fn date(&mut self, conditions: &mut [Condition], now: Now) {
+        let since_ms = self.dates(conditions, now);
+        mark_pending(conditions, now);
+        // A slow assessment must not bring back what a later one has seen end.
+        if now.at >= self.assessed_at {
+            (self.assessed_at, self.since_ms) = (now.at, since_ms);
+        }
     }
 
-    /// Dates every condition of a complete set, and forgets those that have ended.
-    pub(super) fn date(&self, conditions: &mut [Condition], now: Now) {
-        let mut record = lock(&self.0);
-        let since_ms = record.date(conditions, now);
-        // A slow assessment must not bring back what a later one has seen end.
-        if now.at >= record.assessed_at {
-            *record = Record {
-                assessed_at: now.at,
-                since_ms,
-            };
+    /// Dates a part of the set, which cannot show what has ended.
+    pub fn date_part(&self, conditions: &mut [Condition], now: Now) {
+        self.dates(conditions, now);
+    }
+}
+
+/// Marks the evidence that has been missing only briefly. The conditions must have their dates.
+fn mark_pending(conditions: &mut [Condition], now: Now) {
+    let is_young = |since: u64| now.clock.wall_ms < since + PENDING_MS_MAX;
+    for one in conditions {
+        if let Details::Cluster(ClusterDetails::Unproven(what)) = &one.details
+            && one.since_ms.is_some_and(is_young)
+        {
+            one.details = Details::Cluster(ClusterDetails::Pending(what.clone()));
         }
     }
 }
@@ -78,14 +85,14 @@ pub(super) fn skip_failed_starts(conditions: &mut [Condition], database: &Databa
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::conditions::GroupDetails;
-    use quorum_core::placement::Clock;
+    use crate::placement::Clock;
+    use crate::verdict::GroupDetails;
     use std::time::Duration;
 
     #[test]
     fn each_condition_keeps_its_own_beginning_until_it_ends() {
-        let onsets = Onsets::default();
-        let date = |wall_ms, nodes: &[&str]| {
+        let mut onsets = Onsets::default();
+        let mut date = |wall_ms, nodes: &[&str]| {
             let stale = |node: &&str| {
                 GroupDetails::CopyStale {
                     node: (*node).to_owned(),

@@ -1,17 +1,13 @@
 //! Keeps a cluster without a known fault from being healthy until a failover can be promised.
 
-use super::view::Evidence;
-use crate::base::conditions::{ClusterDetails, Condition, Details, Unproven};
-use quorum_core::disks::unproven_members;
-use quorum_core::level::Level;
-use quorum_core::node::{Node, Now};
-use quorum_core::placement::{NoQuorum, Votes};
-use quorum_core::views::Views;
+use super::Evidence;
+use super::details::{ClusterDetails, Condition, Unproven};
+use crate::disks::unproven_members;
+use crate::level::Level;
+use crate::node::{Node, Now};
+use crate::placement::{NoQuorum, Votes};
+use crate::views::Views;
 use std::collections::BTreeSet;
-
-/// How long evidence may be missing before that is more than the wait after a start, in
-/// milliseconds.
-const PENDING_MS_MAX: u64 = 10_000;
 
 /// Returns a condition if one node hosts the only voting disk, unless the operator accepts that.
 pub(super) fn no_witness(views: &Views, votes: &Votes) -> Option<Condition> {
@@ -36,18 +32,6 @@ pub(super) fn unproven(node: &Node, now: Now, evidence: &Evidence) -> Option<Con
         Unproven::Members { nodes }
     };
     Some(ClusterDetails::Unproven(what).into_condition().unknown())
-}
-
-/// Marks the evidence that has been missing only briefly. The conditions must have their dates.
-pub(super) fn mark_pending(conditions: &mut [Condition], now: Now) {
-    let is_young = |since: u64| now.clock.wall_ms < since + PENDING_MS_MAX;
-    for one in conditions {
-        if let Details::Cluster(ClusterDetails::Unproven(what)) = &one.details
-            && one.since_ms.is_some_and(is_young)
-        {
-            one.details = Details::Cluster(ClusterDetails::Pending(what.clone()));
-        }
-    }
 }
 
 /// Returns the nodes whose failure would end the quorum, if a group relies on a failover. Below

@@ -1,8 +1,8 @@
 //! Reports what absence marks and `disk=no` mean for a failover.
 
-use crate::base::conditions::{ClusterDetails, Condition, NodeDetails};
-use quorum_core::node::{Node, Now};
-use quorum_core::placement::Facts;
+use super::details::{ClusterDetails, Condition, NodeDetails};
+use crate::node::{Node, Now};
+use crate::placement::Facts;
 
 /// Returns a condition if the owner places no group yet because of its absence mark.
 pub(super) fn owner_wait(node: &Node, now: Now) -> Option<Condition> {

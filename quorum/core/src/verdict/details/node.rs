@@ -2,12 +2,15 @@
 
 use super::{Condition, Details};
 
-use quorum_core::conditions::{Kind, Subject};
+use crate::conditions::{Kind, Subject};
+use crate::{Advice, Step, advice};
 use serde::Serialize;
+
+const PROGRAM: &str = "qctl";
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(tag = "reason", rename_all = "kebab-case")]
-pub(crate) enum NodeDetails {
+pub enum NodeDetails {
     HasLeft {
         cluster: String,
     },
@@ -107,7 +110,7 @@ pub(crate) enum NodeDetails {
 }
 
 impl NodeDetails {
-    pub(crate) fn about(self, node: &str) -> Condition {
+    pub fn about(self, node: &str) -> Condition {
         Condition::new(Subject::Node(node.to_owned()), Details::Node(self))
     }
 
@@ -160,16 +163,16 @@ impl NodeDetails {
         }
     }
 
-    pub(crate) fn text(&self, name: &str) -> String {
+    pub fn advice(&self, name: &str) -> Advice {
         match self {
             Self::HasLeft { cluster } => {
-                format!("this machine has left {cluster}, and shows the last known state")
+                advice!("this machine has left {cluster}, and shows the last known state")
             }
             Self::Evicted { cluster } => {
-                format!("this machine was evicted from {cluster}, and shows the last known state")
+                advice!("this machine was evicted from {cluster}, and shows the last known state")
             }
             Self::Rejects => {
-                format!("{name} is running but rejects this machine, which may have been evicted")
+                advice!("{name} is running but rejects this machine, which may have been evicted")
             }
             Self::ChangeQueued {
                 command,
@@ -177,86 +180,89 @@ impl NodeDetails {
                 left_s,
             } => {
                 let state = if *is_sent { "sent" } else { "not sent" };
-                format!("{command}: {state}, expires in {left_s} s")
+                advice!("{command}: {state}, expires in {left_s} s")
             }
-            Self::Isolated => String::from(
-                "no network leads to this machine, so it cannot reach the other nodes: check \
-                 its cables and its switch",
+            Self::Isolated => Advice::from(
+                "no network leads to this machine, so it cannot reach the other nodes: check its \
+                 cables and its switch",
             ),
-            Self::NeverConnected => String::from(
-                "no network leads to this machine: it has been disconnected since boot, and \
-                 will not start groups because another machine may be running them. If all \
-                 other machines are off and will stay off: qctl cluster start --alone",
+            Self::NeverConnected => advice!(
+                "no network leads to this machine: it has been disconnected since boot, and will \
+                 not start groups because another machine may be running them. If all other \
+                 machines are off and will stay off: {}",
+                Step::start_cluster_alone()
             ),
-            Self::SoleVoterWaits => format!(
+            Self::SoleVoterWaits => advice!(
                 "{name} has heard no other node since its boot, and starts no group because the \
                  cluster may have continued without it. Start another node. If all other nodes \
-                 are off and were not recovered, and no other copy of {name} runs: qctl cluster \
-                 start --alone"
+                 are off and were not recovered, and no other copy of {name} runs: {}",
+                Step::start_cluster_alone()
             ),
-            Self::OtherHardware => format!(
-                "{name} has booted on other hardware, and starts no group before it hears another \
-                 node, because it may be a clone. If the original machine is off and will stay \
-                 off: qctl cluster start --alone"
+            Self::OtherHardware => advice!(
+                "{name} has booted on other hardware, and starts no group before it hears \
+                 another node, because it may be a clone. If the original machine is off and will \
+                 stay off: {}",
+                Step::start_cluster_alone()
             ),
             Self::Behind => {
-                "this machine has not caught up with the cluster yet, and may show an earlier state"
-                    .to_owned()
+                "this machine has not caught up with the cluster yet, and may show an earlier \
+                 state"
+                    .into()
             }
-            Self::Offline => format!("{name} is offline"),
-            Self::Excluded => format!("{name} is offline and was excluded from a recovery"),
+            Self::Offline => advice!("{name} is offline"),
+            Self::Excluded => advice!("{name} is offline and was excluded from a recovery"),
             Self::Outdated => {
-                format!("{name} is running with an outdated key or database, as after a restore")
+                advice!("{name} is running with an outdated key or database, as after a restore")
             }
-            Self::Lagging { port } => format!(
-                "{name} is not receiving changes, so it cannot be assigned new groups: check \
-                 the MTU, and that UDP port {port} is open between that node and the owner"
+            Self::Lagging { port } => advice!(
+                "{name} is not receiving changes, so it cannot be assigned new groups: check the \
+                 MTU, and that UDP port {port} is open between that node and the owner"
             ),
-            Self::TooOld { level } => format!(
-                "{name} runs a qctl too old for the cluster's protocol level {level}, and is \
+            Self::TooOld { level } => advice!(
+                "{name} runs a {PROGRAM} too old for the cluster's protocol level {level}, and is \
                  excluded until it is upgraded"
             ),
-            Self::OwnsWhileAbsent { left_s } => format!(
+            Self::OwnsWhileAbsent { left_s } => advice!(
                 "{name} took the quorum disk while marked absent, so the previous owner may \
-                 still be running groups. Failovers wait for up to {left_s} s more, or until \
-                 all nodes are online"
+                 still be running groups. Failovers wait for up to {left_s} s more, or until all \
+                 nodes are online"
             ),
-            Self::MarkedAbsent { delay_s } => format!(
+            Self::MarkedAbsent { delay_s } => advice!(
                 "{name} is still marked absent, so it would need {delay_s} s longer to replace \
                  the owner. The mark is removed automatically"
             ),
             Self::PeerUnreachable { peer, why } => {
-                format!("{name} cannot reach {peer}, which a failover may need: {why}")
+                advice!("{name} cannot reach {peer}, which a failover may need: {why}")
             }
-            Self::DiskUnreachable { disk, why } => format!(
+            Self::DiskUnreachable { disk, why } => advice!(
                 "{name} cannot reach the quorum disk {disk}, which a failover may need: {why}"
             ),
-            Self::StateDirectory { why } => format!("{name} cannot store its state: {why}"),
+            Self::StateDirectory { why } => advice!("{name} cannot store its state: {why}"),
             Self::Certificate { why } | Self::HttpsNotServed { why } => {
-                format!("the HTTPS certificate of {name} {why}")
+                advice!("the HTTPS certificate of {name} {why}")
             }
-            Self::MountMissing { path, why } => format!(
+            Self::MountMissing { path, why } => advice!(
                 "the unfenced storage {path} {why} on {name}; mount it, or correct the group's \
                  setting unfenced_storage"
             ),
-            Self::NoDataPath { group, disks } => format!(
+            Self::NoDataPath { group, disks } => advice!(
                 "{name} has no path to {}, which {group} needs: check its cables and the LUN \
                  mapping",
                 disks.join(", ")
             ),
             Self::Fenced => {
-                format!("{name} is fenced, and rejoins within a minute of being reachable again")
+                advice!("{name} is fenced, and rejoins within a minute of being reachable again")
             }
             Self::FencingRequested => {
-                format!("{name} gets no lease while a request to switch it off is open")
+                advice!("{name} gets no lease while a request to switch it off is open")
             }
-            Self::FencingBlocked { why } => format!(
-                "{name} is not fenced yet: {why}. If you have made sure that it is off: qctl \
-                 node fence {name} --confirm"
+            Self::FencingBlocked { why } => advice!(
+                "{name} is not fenced yet: {why}. If you have made sure that it is off: {}",
+                Step::declare_off(name)
             ),
-            Self::PowerTestFailed { method } => format!(
-                "power method {method} of {name} has failed its test: correct it, then run qctl \
-                 node fence {name} --test --method {method}"
+            Self::PowerTestFailed { method } => advice!(
+                "power method {method} of {name} has failed its test: correct it, then run {}",
+                Step::test_power_method(name, method)
             ),
             Self::PowerUnproven {
                 method,
@@ -268,36 +274,39 @@ impl NodeDetails {
                 } else {
                     "is not used, because"
                 };
-                let accept = format!("qctl config set nodes/{name}/power_trust=yes");
+                let accept = Step::set_config(format!("nodes/{name}/power_trust=yes"));
                 let reason = if *needs_test {
-                    format!(
-                        "it is untested and may switch another machine: run qctl node fence \
-                         {name} --test --method {method}, or accept that with {accept}"
+                    advice!(
+                        "it is untested and may switch another machine: run {}, or accept that with {}",
+                        Step::test_power_method(name, method),
+                        accept
                     )
                 } else {
-                    format!(
-                        "its agent reports a suspended machine as off: if you never suspend \
-                         {name}, run {accept}"
+                    advice!(
+                        "its agent reports a suspended machine as off: if you never suspend {name}, run \
+                 {}",
+                        accept
                     )
                 };
-                format!("power method {method} of {name} {effect} {reason}")
+                advice!("power method {method} of {name} {effect} {}", reason)
             }
             Self::PowerFeedOff { why, .. } => {
-                format!("{why} while {name} is running: switch it on, or check its wiring")
+                advice!("{why} while {name} is running: switch it on, or check its wiring")
             }
-            Self::PowerUntrusted { method, device } => format!(
+            Self::PowerUntrusted { method, device } => advice!(
                 "power method {method} of {name} is not trusted, because {device} reported \
-                 \"off\" while {name} was running, may switch another machine, or the machine \
-                 was replaced: correct it, or run qctl node fence {name} --test"
+                 \"off\" while {name} was running, may switch another machine, or the machine was \
+                 replaced: correct it, or run {}",
+                Step::test_fencing(name)
             ),
-            Self::PowerUnreachable { method, nodes, why } => format!(
+            Self::PowerUnreachable { method, nodes, why } => advice!(
                 "power method {method} of {name} does not work from {}: {why}",
                 nodes.join(", ")
             ),
-            Self::WatchdogInTest => format!("{name} is being reset to test its watchdog"),
-            Self::WatchdogUnchecked { why } => format!("the watchdog of {name} is not used: {why}"),
+            Self::WatchdogInTest => advice!("{name} is being reset to test its watchdog"),
+            Self::WatchdogUnchecked { why } => advice!("the watchdog of {name} is not used: {why}"),
             Self::WatchdogUnusable { why, remedy } => {
-                format!("the watchdog of {name} is not used: {why}; {remedy}")
+                advice!("the watchdog of {name} is not used: {why}; {remedy}")
             }
         }
     }

@@ -3,22 +3,22 @@
 use serde::Serialize;
 
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct ProfileChanging {
+pub struct ProfileChanging {
     /// The profile in the database.
-    pub(crate) from: String,
-    pub(crate) to: &'static str,
-    pub(crate) stage: Awaited,
+    pub from: String,
+    pub to: &'static str,
+    pub stage: Awaited,
     /// The nodes that the change waits for.
-    pub(crate) nodes: Vec<String>,
+    pub nodes: Vec<String>,
     /// All unreachable nodes, because another change would need them.
-    pub(crate) unreachable: Vec<String>,
-    pub(crate) left_s: Option<u64>,
+    pub unreachable: Vec<String>,
+    pub left_s: Option<u64>,
 }
 
 /// What a change waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Awaited {
+pub enum Awaited {
     Agreement,
     Eviction,
     Restarts,
@@ -29,7 +29,7 @@ pub(crate) enum Awaited {
 
 impl ProfileChanging {
     /// Returns what the change waits for, as a noun phrase.
-    pub(crate) fn awaited(&self) -> String {
+    pub fn awaited(&self) -> String {
         let (nodes, left) = (self.nodes.join(", "), self.left_s.unwrap_or_default());
         match self.stage {
             Awaited::Agreement => format!("the agreement of {nodes}"),

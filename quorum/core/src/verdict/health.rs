@@ -3,14 +3,13 @@
 //! One failure causes several conditions: a dead node is offline, its quorum disk does not respond,
 //! its copies fall behind, and groups lose their failover target. The summary gives them one line.
 
-use super::listing::{self, Problem};
-use super::nodes::{NodeState, NodeStatus};
-use crate::base::conditions::{
-    Condition, Details, DiskDetails, GroupDetails, Machine, NodeDetails,
-};
-use quorum_api::documents::{Health, HealthState, Status};
-use quorum_core::conditions::{Kind, Severity};
-use quorum_core::placement::Votes;
+use super::details::{Condition, Details, DiskDetails, GroupDetails, Machine, NodeDetails};
+use super::nodes::{NodeState, NodeVerdict};
+use super::problems::{Problem, problems};
+use super::steps::Situation;
+use super::{Scene, Verdict};
+use crate::conditions::{Kind, Severity};
+use crate::placement::Votes;
 use std::cmp::Reverse;
 
 /// Maximum number of groups that one line names.
@@ -18,27 +17,12 @@ const NAMES_MAX: usize = 3;
 
 const HEADLINE_CHARS_MAX: usize = 100;
 
-/// The set of conditions, and the conclusions drawn from it.
-pub(crate) struct Assessment {
-    /// All conditions, the worst first.
-    pub(crate) conditions: Vec<Condition>,
-    /// The status without its list of groups.
-    pub(crate) status: Status,
-    /// Whether the cluster has lost a reserve that it needs to survive the next failure. `None`
-    /// without an owner or without evidence, and for a single node, which never had one.
-    pub(crate) is_at_risk: Option<bool>,
-}
-
-impl Assessment {
-    /// Completes `status` with its nodes and problems.
-    pub(super) fn new(
-        mut status: Status,
-        nodes: Vec<NodeStatus>,
-        mut conditions: Vec<Condition>,
-        votes: &Votes,
-    ) -> Self {
+impl Verdict {
+    /// Draws the conclusions from a complete set of conditions.
+    pub(super) fn new(scene: Scene<'_>, mut conditions: Vec<Condition>) -> Self {
+        let Scene { owner, nodes, .. } = scene;
         // A group that was down when this node left may run by now, unless no other node remains.
-        let remains = |one: &NodeStatus| !one.document.leaving && one.state != NodeState::Offline;
+        let remains = |one: &NodeVerdict| !one.is_leaving && one.state != NodeState::Offline;
         let has_left = conditions.iter().any(|one| one.kind == Kind::HasLeft);
         // Nor does this node know what an owner runs from which it is cut off.
         let is_cut_off = |one: &Condition| one.kind == Kind::NoOwner && one.defender().is_some();
@@ -49,34 +33,31 @@ impl Assessment {
             };
             conditions = conditions.into_iter().map(doubt).collect();
         }
-        let problems = listing::problems(&conditions);
+        let problems = problems(&conditions);
         let worst = conditions
             .iter()
             .filter(|one| one.is_problem())
             .map(|one| one.severity)
             .max();
         let facts = Facts {
-            status: &status,
+            owner,
+            is_held: scene.node.views().cluster.held_until_ms.is_some(),
             nodes: &nodes,
             problems: &problems,
         };
         let lines = worst.map(|worst| facts.summary(worst)).unwrap_or_default();
-        let is_at_risk = facts.is_at_risk(votes);
-        let state = match worst {
-            None | Some(Severity::Warning) => HealthState::Healthy,
-            Some(Severity::Degraded) => HealthState::Degraded,
-            Some(Severity::Down) => HealthState::Down,
-        };
-        status.healthy = state == HealthState::Healthy;
-        status.problems = problems.into_iter().map(|one| one.text).collect();
-        status.nodes = nodes.into_iter().map(|one| one.document).collect();
-        conditions.sort_by_cached_key(|one| Reverse(one.severity));
+        let is_at_risk = facts.is_at_risk(&scene.evidence.votes);
+        let problems = problems.into_iter().map(|one| one.text).collect();
+        conditions.sort_by_key(|one| Reverse(one.severity));
         let first = lines.iter().min_by_key(|(severity, _)| Reverse(*severity));
-        status.headline = first.map(|(_, text)| fit_one_line(text));
-        status.health = Health::new(state, lines.into_iter().map(|(_, text)| text).collect());
         Self {
+            worst,
+            headline: first.map(|(_, text)| fit_one_line(text)),
+            summary: lines.into_iter().map(|(_, text)| text).collect(),
+            problems,
+            situation: Situation::new(owner.is_some(), &nodes, &conditions),
             conditions,
-            status,
+            nodes,
             is_at_risk,
         }
     }
@@ -86,18 +67,15 @@ impl Assessment {
 type Line = (Severity, String);
 
 struct Facts<'a> {
-    status: &'a Status,
-    nodes: &'a [NodeStatus],
+    owner: Option<&'a str>,
+    is_held: bool,
+    nodes: &'a [NodeVerdict],
     problems: &'a [Problem<'a>],
 }
 
 impl Facts<'_> {
     fn is_at_risk(&self, votes: &Votes) -> Option<bool> {
-        let owner = self
-            .status
-            .owner
-            .as_ref()
-            .filter(|_| self.nodes.len() > 1)?;
+        let owner = self.owner.filter(|_| self.nodes.len() > 1)?;
         let up = self
             .nodes
             .iter()
@@ -148,7 +126,8 @@ impl Facts<'_> {
         rest.extend(moving.map(|text| (Severity::Degraded, text)));
         rest.sort_by_key(|(severity, _)| Reverse(*severity));
         lines.extend(rest);
-        let stranded = self.no_target_line(|one| one.machine.is_none() && !is_held(one));
+        let stranded =
+            self.no_target_line(|one| one.machine.is_none() && !is_held(one) && !is_stranded(one));
         let last = stranded.into_iter().chain(self.hold_line());
         lines.extend(last.map(|text| (Severity::Degraded, text)));
         lines
@@ -162,6 +141,10 @@ impl Facts<'_> {
     fn own_line(&self, problem: &Problem<'_>, worst: Severity) -> Option<Line> {
         let Problem { condition, text } = problem;
         match condition.kind {
+            // Nothing else shows this cause, because the group has a node that could run it.
+            Kind::NoFailoverTarget if is_stranded(condition) => {
+                Some((condition.severity, text.clone()))
+            }
             Kind::ClusterStopped | Kind::GroupDown | Kind::NoFailoverTarget | Kind::DiskSlow => {
                 None
             }
@@ -195,14 +178,14 @@ impl Facts<'_> {
                 }
             }
         }
-        for NodeStatus { document, state } in self.nodes {
-            let planned = match (state, document.leaving) {
+        for node in self.nodes {
+            let planned = match (node.state, node.is_leaving) {
                 (NodeState::Offline, true) => "has left the cluster",
                 (_, true) => "is leaving",
                 (NodeState::Paused, false) => "is paused",
                 (_, false) => continue,
             };
-            lines.push((Severity::Warning, format!("{} {planned}", document.name)));
+            lines.push((Severity::Warning, format!("{} {planned}", node.name)));
         }
 
         let mut effects = Vec::new();
@@ -237,7 +220,7 @@ impl Facts<'_> {
     }
 
     fn hold_line(&self) -> Option<String> {
-        if self.status.hold.is_some() {
+        if self.is_held {
             let effect = self.no_target_line(is_held)?;
             return Some(format!("the cluster is on hold, so {effect}"));
         }
@@ -279,7 +262,7 @@ impl Facts<'_> {
             Some(Machine::Witness(_)) => true,
             Some(Machine::Node(name)) => {
                 let mut nodes = self.nodes.iter();
-                nodes.any(|node| node.state == NodeState::Offline && node.document.name == *name)
+                nodes.any(|node| node.state == NodeState::Offline && node.name == *name)
             }
         }
     }
@@ -299,6 +282,13 @@ const fn is_moving(condition: &Condition) -> bool {
     matches!(
         condition.details,
         Details::Group(GroupDetails::Moving { .. })
+    )
+}
+
+const fn is_stranded(condition: &Condition) -> bool {
+    matches!(
+        condition.details,
+        Details::Group(GroupDetails::StrandedBy { .. })
     )
 }
 

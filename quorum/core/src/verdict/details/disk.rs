@@ -1,12 +1,13 @@
 //! The conditions of a quorum disk or a data disk.
 
 use super::{Condition, Details};
-use quorum_core::conditions::{Kind, Subject};
+use crate::conditions::{Kind, Subject};
+use crate::{Advice, Step, advice};
 use serde::Serialize;
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(tag = "reason", rename_all = "kebab-case")]
-pub(crate) enum DiskDetails {
+pub enum DiskDetails {
     SpareNotResponding {
         disk: String,
     },
@@ -44,11 +45,11 @@ pub(crate) enum DiskDetails {
 }
 
 impl DiskDetails {
-    pub(crate) fn about(self, disk: &str) -> Condition {
+    pub fn about(self, disk: &str) -> Condition {
         Condition::new(Subject::Disk(disk.to_owned()), Details::Disk(self))
     }
 
-    pub(crate) fn contradiction(found: &quorum_core::update::Contradiction, node: &str) -> Self {
+    pub fn contradiction(found: &crate::update::Contradiction, node: &str) -> Self {
         Self::Contradiction {
             node: node.to_owned(),
             log: found.log.to_string(),
@@ -71,49 +72,53 @@ impl DiskDetails {
         }
     }
 
-    pub(crate) fn text(&self, name: &str) -> String {
+    pub fn advice(&self, name: &str) -> Advice {
+        let recovery = Step::recover_cluster();
         match self {
             Self::SpareNotResponding { .. } => {
-                format!("the quorum disk {name}, which has no vote, does not respond")
+                advice!("the quorum disk {name}, which has no vote, does not respond")
             }
-            Self::NotResponding { may_fail, .. } => format!(
+            Self::NotResponding { may_fail, .. } => advice!(
                 "the quorum disk {name} does not respond; {}",
                 describe_reserve(*may_fail)
             ),
             Self::HostNotResponding { host, why, .. } => {
-                format!("the quorum disk of {host} does not respond: {why}")
+                advice!("the quorum disk of {host} does not respond: {why}")
             }
-            Self::RunsWithout { disk } => format!(
+            Self::RunsWithout { disk } => advice!(
                 "the quorum disk {disk} does not respond, and this machine runs without it: \
                  nothing prevents another machine from running the same groups"
             ),
-            Self::NotSeen { disk, wwid, why } => format!(
+            Self::NotSeen { disk, wwid, why } => advice!(
                 "the quorum disk is now {disk} ({wwid}), but this machine cannot see it: {why}. \
                  The disk will be used as soon as it appears"
             ),
-            Self::GivenUp => String::from(
-                "this machine has given up the quorum disks for `qctl cluster recover`, and is \
-                 waiting for the recovering node. If the recovery was abandoned, run on every \
-                 node: qctl cluster start --from-disk",
+            Self::GivenUp => advice!(
+                "this machine has given up the quorum disks for `{recovery}`, and is waiting for \
+                 the recovering node. If the recovery was abandoned, run on every node: {}",
+                Step::start_cluster_from_disk()
             ),
-            Self::LogsLost => String::from(
+            Self::LogsLost => advice!(
                 "the quorum disks have lost the log, as they do when machines are restored from \
-                 backups, so the cluster needs qctl cluster recover",
+                 backups, so the cluster needs {}",
+                recovery
             ),
-            Self::NotRecorded { why } => format!(
-                "this node cannot record which quorum disks it uses, and may not find them \
-                 after a restart: {why}; check its state folder"
+            Self::NotRecorded { why } => advice!(
+                "this node cannot record which quorum disks it uses, and may not find them after \
+                 a restart: {why}; check its state folder"
             ),
-            Self::Contradiction { node, log, replica } => format!(
+            Self::Contradiction { node, log, replica } => advice!(
                 "the quorum disk (at {log}) and the database copy on {node} (at {replica}) each \
                  have changes that the other lacks, possibly because the disk was restored from \
-                 an older image. To keep the disk's changes, run on {node}: qctl cluster start \
-                 --from-disk. To keep the changes on {node}, stop the service on every machine \
-                 (systemctl stop qctl), then run on {node}: qctl cluster recover --yes"
+                 an older image. To keep the disk's changes, run on {node}: {}. To keep the \
+                 changes on {node}, stop the service on every machine (systemctl stop qctl), then \
+                 run on {node}: {}",
+                Step::start_cluster_from_disk(),
+                Step::recover_cluster_confirmed()
             ),
-            Self::DataDiskGone { group } => format!(
-                "no node reaches {name}. If it is gone for good: qctl group forget-disk {group} \
-                 {name}"
+            Self::DataDiskGone { group } => advice!(
+                "no node reaches {name}. If it is gone for good: {}",
+                Step::forget_disks(group, name)
             ),
         }
     }
