@@ -61,6 +61,7 @@
 //! | a replicated database with failed starts and rollbacks | `databases` |
 //! | the cost of a change, a join and a failover | `growth`, `healthy` |
 //! | forecasts, compared with the failures that they predict | `forecasts` (tests) |
+//! | kills in clusters that the verdict calls healthy | `verdict_runs` |
 //! | the plans of changes, compared with their outcomes | `change_plans` (tests) |
 //! | a disk of a set that is rolled back; a cloned node | `rollback_runs`, `clones` |
 //! | the invariants | `checkers` |
@@ -140,6 +141,7 @@ mod truth;
 mod twins;
 mod unfenced;
 mod unfenced_runs;
+mod verdict_runs;
 pub(crate) mod watchdog;
 mod world;
 mod write_faults;
@@ -191,5 +193,8 @@ pub use standby_runs::{EXCUSED_TAKEOVERS, run_with_returning_standby, run_with_s
 pub use topology::run_with_topology;
 pub use transitions::transitions;
 pub use unfenced_runs::UnfencedRun;
+pub use verdict_runs::{
+    EXCUSED_FORECASTS, HEALTHY_MOMENTS, KEPT_FORECASTS, SAMPLED_MOMENTS, run_with_verdict,
+};
 pub use world::World;
 pub use write_faults::run_with_write_faults;

@@ -18,6 +18,7 @@ use quorum_core::disks::{Doubt, lacks_change_time, proves_takeover};
 use quorum_core::membership::Role;
 use quorum_core::node::{Findings, Rehearsed};
 use quorum_core::placement::Gap;
+use quorum_core::verdict::{REPORT_GAP_AFTER, unreached_members};
 use quorum_disk_sim::san::Fate;
 use scsi::reservation::{Answer, Refusal, Verb};
 use scsi::wire::sense::key;
@@ -34,15 +35,27 @@ pub(super) struct Rehearsals {
     pub(super) is_disabled: bool,
     /// The hosts to which the disks are mapped read-only.
     pub(super) write_protected: Vec<u8>,
+    /// The hosts that had a condition in the last turn.
+    pub(super) doubters: BTreeSet<u8>,
+    /// Since when each member has missed another, if the members report that.
+    unreached: Option<BTreeMap<(u8, NodeNumber), Instant>>,
     members: BTreeMap<(u8, usize), Rehearsal>,
     /// Since when an owner has lacked the time of a change.
     untimed_since: BTreeMap<(u8, usize), Instant>,
 }
 
 impl Rehearsals {
+    /// Returns probes that also report the members which another member cannot reach.
+    pub(super) fn with_peer_gaps() -> Self {
+        Self {
+            unreached: Some(BTreeMap::new()),
+            ..Self::default()
+        }
+    }
+
     /// Takes one turn of every host's probes. Returns whether any of them has a condition.
     pub(super) fn poll(&mut self, world: &mut World) -> bool {
-        let mut has_condition = false;
+        self.doubters.clear();
         for number in world.host_numbers() {
             let node = world.hosts[&number].node.as_ref();
             let mut findings = Findings::default();
@@ -58,12 +71,14 @@ impl Rehearsals {
             self.members
                 .retain(|(host, _), _| *host != number || is_member);
             for disk in world.voting_disks() {
-                has_condition |= if is_member {
+                let has_condition = if is_member {
                     self.probe_as_member(world, (number, disk), &mut findings)
                 } else {
                     self.probe_as_holder(world, (number, disk), &mut findings)
                 };
+                self.doubters.extend(has_condition.then_some(number));
             }
+            self.probe_peers(world, number, &mut findings);
             let node = world.hosts[&number].node.as_ref();
             let reported = node.and_then(|node| node.reports().get(&NodeNumber(number)));
             if reported.is_some_and(|report| report.findings != findings) {
@@ -71,7 +86,28 @@ impl Rehearsals {
                 world.with_node(number, |node, now| node.set_findings(now, findings));
             }
         }
-        has_condition
+        !self.doubters.is_empty()
+    }
+
+    fn probe_peers(&mut self, world: &World, number: u8, findings: &mut Findings) {
+        let Some(unreached) = &mut self.unreached else {
+            return;
+        };
+        let (node, now) = (world.hosts[&number].node.as_ref(), world.local_time(number));
+        let missed = Vec::from_iter(
+            node.into_iter()
+                .flat_map(|node| unreached_members(node, now)),
+        );
+        unreached.retain(|(host, peer), _| {
+            *host != number || missed.iter().any(|one| one.number == *peer)
+        });
+        for peer in missed {
+            if now >= *unreached.entry((number, peer.number)).or_insert(now) + REPORT_GAP_AFTER {
+                findings
+                    .gaps
+                    .insert(Gap::Node(peer.name.clone()), "it does not reply".to_owned());
+            }
+        }
     }
 
     fn probe_as_member(

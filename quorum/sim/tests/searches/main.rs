@@ -33,5 +33,6 @@ mod standby;
 mod steps;
 mod topology;
 mod unfenced;
+mod verdict;
 #[path = "../worlds/mod.rs"]
 mod worlds;
