@@ -1,6 +1,6 @@
 //! `qctl why`: shows the chain of events that led to the current state.
 //!
-//! `qctl why` uses the local node's status and events. If a group's events mention a node, the
+//! `qctl why` uses the local node's status and events. If a group's events concern a node, the
 //! output also includes that node's recent events.
 
 use super::failure_output::CapturedOutput;
@@ -249,10 +249,10 @@ fn related_events(events: &[Event], name: &str, nodes: &BTreeSet<&str>) -> Vec<B
     let own = &own[own.len().saturating_sub(EVENTS_MAX)..];
     let mut shown: BTreeMap<u64, &Event> = own.iter().map(|event| (event.number, *event)).collect();
     for event in own {
-        let words = event
-            .text
-            .split(|c: char| c.is_whitespace() || ":,".contains(c));
-        let named: BTreeSet<&str> = words.filter(|word| nodes.contains(word)).collect();
+        let placed = event.details.get("nodes").and_then(Value::as_array);
+        let placed = placed.into_iter().flatten().filter_map(Value::as_str);
+        let concerned = event.of.iter().map(String::as_str).chain(placed);
+        let named: BTreeSet<&str> = concerned.filter(|one| nodes.contains(one)).collect();
         let before = events.iter().filter(|cause| {
             let is_before =
                 cause.number < event.number && cause.number + CAUSE_WINDOW >= event.number;
@@ -343,9 +343,8 @@ impl Report for Reasons {
             }
             for one in self.conditions.iter().flatten() {
                 // The first line has the condition that is the subject's state.
-                if one.subject == reason.name
-                    && one.text != format!("{} {}", reason.name, reason.is)
-                {
+                let is_state = one.subject_type == "group" && one.details.contains_key("state");
+                if one.subject == reason.name && !is_state {
                     table.note("", &one.text);
                 }
             }
@@ -385,7 +384,7 @@ mod tests {
 
     #[test]
     fn node_events_precede_the_group_event_they_caused() {
-        let events = [
+        let mut events = [
             event(1, "node-joined", &["b"], "b is a member"),
             event(
                 2,
@@ -407,6 +406,8 @@ mod tests {
                 "groups web: a was lost: web goes to b (by failover)",
             ),
         ];
+        events[4].details.insert("nodes".into(), ["a", "b"].into());
+        events[4].text.clear();
         let nodes = BTreeSet::from(["a", "b"]);
         let shown = related_events(&events, "web", &nodes);
         let shown: Vec<u64> = shown.iter().map(|one| one.number).collect();

@@ -540,6 +540,7 @@ fn record(database: &mut Database, groups: &[String], start_ms: u64, length_ms: 
         kind: Kind::Failure,
         cause: "x".repeat(160),
         assignment: Position::START,
+        lost_node: None,
     });
     let updates = groups
         .iter()

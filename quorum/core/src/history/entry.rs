@@ -24,6 +24,9 @@ pub struct Entry {
     /// The assignment under which the group was last up.
     #[n(5)]
     pub assignment: Position,
+    /// The node whose loss is the cause. Version 0.1.6 does not record it.
+    #[n(6)]
+    pub lost_node: Option<String>,
 }
 
 impl Entry {

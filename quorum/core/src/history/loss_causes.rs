@@ -4,6 +4,7 @@
 
 use super::{Entry, Kind};
 use crate::database::{Database, Key, Value};
+use crate::node::compat::lost_node_in;
 use crate::views::key;
 
 /// Number of causes that are kept for each node.
@@ -107,15 +108,21 @@ pub(crate) fn record(
 pub fn explained_cause(database: &Database, entry: &Entry) -> String {
     // A loss that was logged before the outage began belongs to an earlier one.
     let period = entry.start_ms..=entry.end_ms().saturating_add(SLACK_MS);
-    let nodes = database.views().nodes.keys();
-    let explained = nodes
+    let node = entry
+        .lost_node
+        .as_deref()
+        .or_else(|| lost_node_in(&entry.cause));
+    let explained = node
         .filter(|_| entry.kind == Kind::NodeLost)
-        .find_map(|node| {
-            let lost = lost_text(node);
-            let (before, after) = entry.cause.split_once(lost.as_str())?;
+        .and_then(|node| {
             let mut causes = recorded(database, node).into_iter();
             let (_, cause) = causes.find(|(at_ms, _)| period.contains(at_ms))?;
-            Some(format!("{before}{lost} ({}){after}", cause.text()))
+            let lost = lost_text(node);
+            Some(
+                entry
+                    .cause
+                    .replacen(&lost, &format!("{lost} ({})", cause.text()), 1),
+            )
         });
     explained.unwrap_or_else(|| entry.cause.clone())
 }

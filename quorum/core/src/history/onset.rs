@@ -133,7 +133,7 @@ impl Onset {
     fn classify(&self, scene: &Scene<'_>, group: &Group, was: &Serving) -> Option<Outage> {
         let (now, node, sight) = (scene.now(), &was.node, scene.sight(group));
         let outage = |kind, cause: &str, start| Outage::new(kind, cause, was.assignment, start);
-        let lost = |start| outage(Kind::NodeLost, &super::loss_causes::lost_text(node), start);
+        let lost = |start| Outage::of_lost_node(node, was.assignment, start);
         let last_seen = || {
             let host = scene.database.views().nodes.get(node)?;
             self.hearing.last_seen(host.number)

@@ -1,5 +1,6 @@
 //! An outage that has not ended, as one node knows it.
 
+use super::loss_causes::lost_text;
 use super::{Entry, Kind, Millis, Phase, Precision, elapsed};
 use crate::ids::Position;
 use crate::views::one_line;
@@ -62,6 +63,9 @@ pub(super) struct Outage {
     /// The last assignment under which the group was seen down.
     #[n(16)]
     pub(super) seen_under: Option<Position>,
+    /// The node whose loss is the cause.
+    #[n(17)]
+    lost_node: Option<String>,
 }
 
 impl Outage {
@@ -92,6 +96,15 @@ impl Outage {
             is_escalated: false,
             is_truncated: false,
             seen_under: None,
+            lost_node: None,
+        }
+    }
+
+    /// Returns an outage that begins with the loss of `node`.
+    pub(super) fn of_lost_node(node: &str, assignment: Position, start: Millis) -> Self {
+        Self {
+            lost_node: Some(node.to_owned()),
+            ..Self::new(Kind::NodeLost, &lost_text(node), assignment, start)
         }
     }
 
@@ -114,6 +127,15 @@ impl Outage {
             let cause = format!("{}, then {cause}", self.cause);
             (self.kind, self.cause) = (kind, shorten(&cause));
             (self.inferred_from, self.is_escalated) = (None, true);
+        }
+    }
+
+    /// Does the same if the loss of `node` is what has gone wrong.
+    pub(super) fn escalate_to_loss(&mut self, node: &str) {
+        let before = self.kind;
+        self.escalate(Kind::NodeLost, &lost_text(node));
+        if self.kind != before {
+            self.lost_node = Some(node.to_owned());
         }
     }
 
@@ -234,6 +256,7 @@ impl Outage {
             kind: self.kind,
             cause: shorten(&(self.cause + &unreachable)) + outcome,
             assignment: self.assignment,
+            lost_node: self.lost_node,
         }
     }
 }

@@ -518,7 +518,7 @@ impl Tracker {
         } else if let Some(why) = &group.failed {
             outage.escalate(Kind::Failure, why);
         } else if matches!(sight, Sight::Lost) {
-            outage.escalate(Kind::NodeLost, &super::loss_causes::lost_text(node));
+            outage.escalate_to_loss(node);
             // The group may have come up there without a report.
             if has_moved {
                 outage.mark_upper_bound();

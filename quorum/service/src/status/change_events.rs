@@ -7,6 +7,7 @@ use crate::groups::failures;
 use quorum_core::database::{Effect, Transaction, TransactionPayload};
 use quorum_core::ids::Position;
 use quorum_core::update::DatabaseReplica;
+use std::collections::BTreeSet;
 
 /// An event names at most this many of the objects that one change affects.
 const OBJECTS_MAX: usize = 64;
@@ -100,7 +101,29 @@ fn change_event(
     if !reason.is_empty() {
         details.insert("reason".into(), reason.as_str().into());
     }
+    let nodes = BTreeSet::from_iter(effects.iter().flat_map(placed_nodes));
+    if !nodes.is_empty() {
+        details.insert(
+            "nodes".into(),
+            nodes.into_iter().take(OBJECTS_MAX).collect(),
+        );
+    }
     Some(change)
+}
+
+/// Returns the nodes to or from which an effect sends a group.
+fn placed_nodes(effect: &Effect) -> Vec<&str> {
+    let Effect::Set(key, value) = effect else {
+        return Vec::new();
+    };
+    let mut names = key.names();
+    let field = (names.next(), names.nth(1), names.next());
+    let (Some("groups"), Some("node" | "target" | "back" | "last" | "away_from"), None) = field
+    else {
+        return Vec::new();
+    };
+    let several = value.list().into_iter().flatten().map(String::as_str);
+    several.chain(value.text()).collect()
 }
 
 /// Describes the start or the end of a cluster-wide hold.

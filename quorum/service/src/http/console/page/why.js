@@ -96,14 +96,14 @@ function ofOther() {
   return `${node.name} is ${node.state}${owns}. Addresses: ${node.addresses.join(', ')}`;
 }
 
-/** The last events about a name, and what happened shortly before to the machines that they mention. */
+/** The last events about a name, and what happened shortly before to the machines that they concern. */
 function because(name) {
   const { events } = picture.history;
   const places = events.flatMap((event, place) => (event.of.includes(name) ? [place] : [])).slice(-SHOWN_MAX);
   const chosen = new Set(places.map((place) => events[place]));
   for (const place of places) {
-    const words = events[place].text.split(/[\s:,]+/);
-    const isCause = (event) => CAUSES.includes(event.kind) && event.of.some((node) => words.includes(node));
+    const concerned = [...events[place].of, ...(events[place].details?.nodes ?? [])];
+    const isCause = (event) => CAUSES.includes(event.kind) && event.of.some((node) => concerned.includes(node));
     const causes = events.slice(Math.max(0, place - BEFORE_MAX), place).filter(isCause);
     // The last one of each kind, since a machine may have come and gone many times.
     for (const cause of new Map(causes.map((event) => [event.kind, event])).values()) chosen.add(cause);
