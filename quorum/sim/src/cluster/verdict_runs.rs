@@ -218,8 +218,9 @@ impl Run {
             world.blocked.clear();
             return world.inject_fault("repair", repair_all);
         }
-        let mut nodes = world.truth.database.views().nodes.values();
-        if let Some(node) = nodes.find(|one| one.paused).map(|one| one.name.clone()) {
+        let nodes = &world.truth.database.views().nodes;
+        let paused = nodes.values().find(|one| one.paused);
+        if let Some(node) = paused.map(|one| one.name.clone()) {
             let failback = rng.chance(500);
             return self.change(Verb::ResumeNode { node, failback });
         }
