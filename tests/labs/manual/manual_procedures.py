@@ -246,7 +246,8 @@ def life_of_a_service(
     evicting = lab.start("a", arbitrate.adding("--profile fast --evict-foreign"))
     lab.service(3)
     evicting.stop()
-    lab.run("b", advised(lab.run("b", show), "qctl disk pr clear").replace("TIMES", "fast"))
+    clear = advised(lab.run("b", show), "qctl disk pr clear")
+    lab.run("b", clear.replace("TIMES", "fast").replace("NAME", "alpha"))
     expect_free(lab)
 
     lab.run("a", create)
