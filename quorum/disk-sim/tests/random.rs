@@ -128,6 +128,10 @@ const REGRESSION_SEEDS: &[(u64, &str)] = &[
         280_099_138_228_491,
         "a twin went on registering after it had seen that the key on its nexus had won",
     ),
+    (
+        68_224,
+        "two twins registered for one stop mark, and the loser left its key on the disk",
+    ),
 ];
 
 #[test]

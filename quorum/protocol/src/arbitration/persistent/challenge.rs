@@ -332,7 +332,7 @@ impl Persistent {
         if held.is_some() && !state.has_key(key) {
             self.record_defence(registered_at);
         }
-        if !noting && held != noted && self.is_handed_over(held) {
+        if !noting && held != noted && self.follows_mark(state) {
             self.register_in_place_of(key);
             return;
         }
