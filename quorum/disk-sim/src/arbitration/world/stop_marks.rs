@@ -28,7 +28,7 @@ impl World {
             }
         }
         // A SAN world has its own stops, and must know of every fault.
-        self.stop_mark_rng = Some(rng).filter(|_| !self.is_san);
+        self.stop_mark_rng = (!self.is_san).then_some(rng);
     }
 
     /// Lets an operator stop a new owner soon, and often spoils its swap.
