@@ -132,6 +132,10 @@ const REGRESSION_SEEDS: &[(u64, &str)] = &[
         68_224,
         "two twins registered for one stop mark, and the loser left its key on the disk",
     ),
+    (
+        70_033,
+        "an owner waited for a silent path to replace a twin's canary",
+    ),
 ];
 
 #[test]

@@ -104,7 +104,10 @@ impl Persistent {
         };
         let mut candidates = [path].into_iter().chain(usable.iter().copied());
         let Some(sender) = candidates.find(is_untried) else {
-            return usable.iter().any(|other| self.dispatch.is_busy(*other));
+            // A silent path would hold the round up until the proof has expired.
+            let may_try =
+                |one: &PathId| self.dispatch.is_busy(*one) && !self.paths.is_unresponsive(*one);
+            return usable.iter().any(may_try);
         };
         defence.tried_at.insert(sender, generation);
         defence.stand_in = Some(sender).filter(|sender| *sender != path);
