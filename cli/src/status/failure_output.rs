@@ -87,16 +87,24 @@ impl CapturedOutput {
             return Self::default();
         }
         let mut printed = Self::fetch(host, &failed);
-        printed.outputs.retain(|output| {
-            let group = failed.iter().find(|group| group.name == output.group);
-            group.is_some_and(|group| {
-                let resource = group.resources.get(&output.resource);
-                let is_failed = resource.is_some_and(|one| {
-                    one.state == "failed" || output.from_check && one.check_failure.is_some()
-                });
-                is_failed || group.why.contains(&format!(" {}: ", output.resource))
+        let is_failed = |group: &Group, output: &FailedOutput| {
+            group.resources.get(&output.resource).is_some_and(|one| {
+                one.state == "failed" || output.from_check && one.check_failure.is_some()
             })
+        };
+        // No resource is marked while a failed group is tried again, or has no node.
+        let is_last_of_unmarked = |group: &Group, output: &FailedOutput| {
+            let time = |one: &FailedOutput| timestamps::parse_zoned_timestamp(&one.time);
+            let mut of_group = printed.outputs.iter().filter(|one| one.group == group.name);
+            group.state == "failed"
+                && super::failed_resource_name(group).is_none()
+                && of_group.all(|one| time(one) <= time(output))
+        };
+        let shown = printed.outputs.iter().filter(|output| {
+            let group = failed.iter().find(|group| group.name == output.group);
+            group.is_some_and(|it| is_failed(it, output) || is_last_of_unmarked(it, output))
         });
+        printed.outputs = shown.cloned().collect();
         printed.outputs.truncate(SHOWN_RESOURCES_MAX);
         printed
     }

@@ -10,6 +10,10 @@ use std::path::Path;
 
 /// What [`recognise`] calls a member of an LVM volume group.
 pub const PHYSICAL_VOLUME: &str = "an LVM physical volume";
+/// What it calls a log, by any of its superblocks.
+pub const QUORUM_LOG: &str = "a quorum log";
+/// What it calls a log by the superblock that follows the first 32 KiB.
+pub const QUORUM_LOG_COPY: &str = "a quorum log (its second copy)";
 
 /// A format's description, and the offset and value of its magic bytes.
 struct Signature {
@@ -67,14 +71,14 @@ const SIGNATURES: [Signature; 39] = [
     ),
     signature_at("a LUKS volume", 0, b"LUKS\xba\xbe"),
     signature_at("a Ceph BlueStore device", 0, b"bluestore block device"),
-    signature_at("a quorum log", 0, b"QLOG-SB\0"),
-    signature_at("a quorum log", 4096, b"QLOG-SB\0"),
-    signature_at("a quorum log", 8192, b"QLOG-SB\0"),
-    signature_at("a quorum log", 12_288, b"QLOG-SB\0"),
-    signature_at("a quorum log", 16_384, b"QLOG-SB\0"),
-    signature_at("a quorum log", 20_480, b"QLOG-SB\0"),
-    signature_at("a quorum log", 24_576, b"QLOG-SB\0"),
-    signature_at("a quorum log", 28_672, b"QLOG-SB\0"),
+    signature_at(QUORUM_LOG, 0, b"QLOG-SB\0"),
+    signature_at(QUORUM_LOG, 4096, b"QLOG-SB\0"),
+    signature_at(QUORUM_LOG, 8192, b"QLOG-SB\0"),
+    signature_at(QUORUM_LOG, 12_288, b"QLOG-SB\0"),
+    signature_at(QUORUM_LOG, 16_384, b"QLOG-SB\0"),
+    signature_at(QUORUM_LOG, 20_480, b"QLOG-SB\0"),
+    signature_at(QUORUM_LOG, 24_576, b"QLOG-SB\0"),
+    signature_at(QUORUM_LOG, 28_672, b"QLOG-SB\0"),
 ];
 
 /// The formats that several hosts write at once, without registering a key.
@@ -115,7 +119,7 @@ const TAIL_SIGNATURES: [Signature; 5] = [
         b"\x11\x7a\x0c\xb1\x7a\xda\x10\x02",
     ),
     signature_at("a DRBD backing device", 4096 - 60, b"\x83\x74\x02\x6d"),
-    signature_at("a quorum log (its second copy)", 32_768, b"QLOG-SB\0"),
+    signature_at(QUORUM_LOG_COPY, 32_768, b"QLOG-SB\0"),
 ];
 
 /// The md superblocks near the end of a disk, as (description, alignment, minimum distance from the

@@ -456,7 +456,12 @@ fn identify_contents(
         .map(str::to_owned)
         .collect();
     if let Some(log) = log {
-        found.retain(|what| !what.starts_with("a quorum log") && what != content::UNKNOWN);
+        let of_log = [
+            content::QUORUM_LOG,
+            content::QUORUM_LOG_COPY,
+            content::UNKNOWN,
+        ];
+        found.retain(|what| !of_log.contains(&what.as_str()));
         found.push(log);
     }
     found

@@ -137,7 +137,7 @@ impl Contents {
         let head = disk.read(start, END_BYTES)?;
         // A log's records can hold any bytes, which must not keep a successor from the disk.
         let superblocks = &head[..SUPERBLOCKS_BYTES];
-        let is_log = content::recognise(superblocks).contains(&"a quorum log");
+        let is_log = content::recognise(superblocks).contains(&content::QUORUM_LOG);
         let labels = if is_log { superblocks } else { &head[..] };
         let known = content::recognise(labels);
         let is_known = !known.is_empty();
