@@ -63,6 +63,13 @@ impl Session<'_> {
         {
             "handed over".clone_into(words);
         }
+        // The successor may have taken the disk from the mark, so that it was never released.
+        if let (What::Stopped { words, .. }, Stopped::Released { confirmed: true }) =
+            (&mut event, why)
+            && self.history.has_left_mark
+        {
+            "this node has no key or reservation left on the disk".clone_into(words);
+        }
         if let What::Stopped {
             words,
             kept_reserved,
