@@ -176,6 +176,11 @@ impl Link {
         self.fault(now).is_none()
     }
 
+    /// Returns whether a command with this timeout may still hang on the link at `now`.
+    pub fn may_hold_command(&self, now: Instant, timeout: Duration) -> bool {
+        matches!(self.broken, Some((Breakage::Silent, until)) if now < until + timeout)
+    }
+
     fn fault(&self, now: Instant) -> Option<(Breakage, Instant)> {
         self.broken.filter(|(_, until)| now < *until)
     }

@@ -138,12 +138,18 @@ impl Bursts<'_> {
                 node.late = Duration::ZERO;
             }
         }
-        world.run(world.calm_since().saturating_since(world.now()));
-        let mut nodes = world.nodes().iter();
-        let freezes = nodes.any(|node| node.program.freeze_for.is_some());
-        let (healed_at, bound) = (world.now(), recovery_bound(self.plan, freezes));
         let step = self.plan.times.defend_interval / 4;
-        let service = run_recovery_phase(world, bound, step, World::running_service);
+        // A stopped node's absence is a fault too, and begins only when its process has exited.
+        let (service, healed_at, bound) = loop {
+            world.run(world.calm_since().saturating_since(world.now()));
+            let mut nodes = world.nodes().iter();
+            let freezes = nodes.any(|node| node.program.freeze_for.is_some());
+            let (healed_at, bound) = (world.now(), recovery_bound(self.plan, freezes));
+            let service = run_recovery_phase(world, bound, step, World::running_service);
+            if service.is_some() || world.is_broken() || world.calm_since() <= healed_at {
+                break (service, healed_at, bound);
+            }
+        };
         if world.is_broken() {
             return;
         }

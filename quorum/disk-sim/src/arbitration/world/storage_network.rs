@@ -66,6 +66,13 @@ impl World {
         self.nodes[index].links[usize::from(path)].break_until(how, until);
         if self.has_working_registration(index) {
             self.checkers.live_owner.lost_command(self.now, number);
+            // A link whose silence has just ended is blocked until its last command times out.
+            let (node, now) = (&self.nodes[index], self.now);
+            let timeout = node.config.times.command_bound;
+            let mut working = node.links.iter().filter(|link| link.works(now));
+            if working.all(|link| link.may_hold_command(now, timeout)) {
+                self.checkers.live_owner.on_node_fault(now, number);
+            }
         } else {
             self.checkers.live_owner.on_node_fault(until, number);
         }
