@@ -1,5 +1,6 @@
 """Two nodes that run a writer under `qctl arbitrate`, and the record of the rows that it synced."""
 
+import json
 from contextlib import suppress
 from pathlib import Path
 
@@ -13,7 +14,7 @@ from transports import Iscsi, Transport
 PATIENCE_S = 300
 AT = "/srv/db"
 # Each scenario has a LUN of its own, because a disk can stay reserved after it.
-LUNS = [1, 2, 3]
+LUNS = [1, 2, 3, 4]
 # Appends rows. A start reports how many it finds. The descendant keeps the mount busy.
 WRITER = f"""#!/bin/sh -e
 grep -q " {AT} " /proc/mounts
@@ -45,6 +46,7 @@ class Contenders(San):
         super().__init__(transport, kernel, packages, program)
         self.disk = self.device = ""
         self.synced = 0
+        self.hand_overs = 0
         self.writer = ""
         self.losses: list[str] = []
 
@@ -102,6 +104,15 @@ class Contenders(San):
     def set_cables(self, node: Host, are_plugged: bool) -> None:
         for path in PORTALS:
             (node.plug if are_plugged else node.pull)(path)
+
+    def until_waits(self, owner: Host, number: int) -> None:
+        """Waits until the owner knows that the node with this number waits for the disk."""
+
+        def waits() -> bool:
+            disks = json.loads(owner.sh("qctl --json disk held"))["disks"]
+            return any(number in disk["waiting"] for disk in disks)
+
+        until(f"node {number} to wait", waits, PATIENCE_S, 1)
 
     def until_writes(self, node: Host, rows: int = 5) -> None:
         """Waits until this node has synced further rows. Fails if a start has missed any."""

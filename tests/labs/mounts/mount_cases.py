@@ -89,8 +89,28 @@ def partition(lab: Contenders) -> None:
     lab.stop(node)
 
 
+def hand_overs(lab: Contenders) -> None:
+    """The mounted disk goes back and forth, each time by a stop mark."""
+    owner, standby = begin(lab, "/dev/mapper/lun4")
+    for done in range(1, lab.hand_overs + 1):
+        successor = lab.nodes.index(standby) + 1
+        lab.until_waits(owner, successor)
+        owner.sh(f"qctl disk hand-over {lab.disk} --to {successor}")
+        lab.until_writes(standby, rows=1)
+        expect(not lab.is_mounted(owner), f"{owner.name} has kept its mount")
+        owner, standby = standby, owner
+        if done % 10 == 0:
+            say(f"  {done} hand-overs")
+    by_mark = sum(lab.timeline(node).count("the disk was handed over") for node in lab.nodes)
+    expect(by_mark >= lab.hand_overs, f"only {by_mark} takes have followed a stop mark")
+    lab.stop(standby)
+    lab.stop(owner)
+    owner.sh(f"/sbin/e2fsck -fn {lab.device}")
+
+
 SCENARIOS: dict[str, Callable[[Contenders], None]] = {
     "partition": partition,
     "killed": killed,
     "clean-stop": clean_stop,
+    "hand-overs": hand_overs,
 }
