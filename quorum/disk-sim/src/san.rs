@@ -163,12 +163,16 @@ impl SanFault {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Link {
     broken: Option<(Breakage, Instant)>,
+    stuck_until: Option<Instant>,
 }
 
 impl Link {
     /// Breaks the link until `until`, in place of any earlier fault.
-    pub const fn break_until(&mut self, breakage: Breakage, until: Instant) {
+    pub fn break_until(&mut self, breakage: Breakage, until: Instant) {
         self.broken = Some((breakage, until));
+        if matches!(breakage, Breakage::Stuck) {
+            self.stuck_until = self.stuck_until.max(Some(until));
+        }
     }
 
     /// Returns whether the link carries commands at `now`.
@@ -176,9 +180,10 @@ impl Link {
         self.fault(now).is_none()
     }
 
-    /// Returns whether a command with this timeout may still hang on the link at `now`.
-    pub fn may_hold_command(&self, now: Instant, timeout: Duration) -> bool {
-        matches!(self.broken, Some((Breakage::Silent, until)) if now < until + timeout)
+    /// Returns whether a command may still be stuck on the link at `now`. A later fault replaces
+    /// the link's state, but does not free that command.
+    pub fn may_be_stuck(&self, now: Instant) -> bool {
+        self.stuck_until.is_some_and(|until| now < until)
     }
 
     fn fault(&self, now: Instant) -> Option<(Breakage, Instant)> {

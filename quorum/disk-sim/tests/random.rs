@@ -136,6 +136,14 @@ const REGRESSION_SEEDS: &[(u64, &str)] = &[
         70_033,
         "an owner waited for a silent path to replace a twin's canary",
     ),
+    (
+        65_066,
+        "the checker counted a path as working on which a command was still stuck",
+    ),
+    (
+        15_102,
+        "the checker's clock for a recovery began before two stopped nodes had exited",
+    ),
 ];
 
 #[test]

@@ -50,7 +50,10 @@ impl World {
         let node = &self.nodes[index];
         let mut paths = node.links.iter().zip(&node.nexuses);
         paths.any(|(link, nexus)| {
-            link.works(self.now) && node.key.is_some() && self.disk.key_of(*nexus) == node.key
+            link.works(self.now)
+                && !link.may_be_stuck(self.now)
+                && node.key.is_some()
+                && self.disk.key_of(*nexus) == node.key
         })
     }
 
@@ -66,13 +69,6 @@ impl World {
         self.nodes[index].links[usize::from(path)].break_until(how, until);
         if self.has_working_registration(index) {
             self.checkers.live_owner.lost_command(self.now, number);
-            // A link whose silence has just ended is blocked until its last command times out.
-            let (node, now) = (&self.nodes[index], self.now);
-            let timeout = node.config.times.command_bound;
-            let mut working = node.links.iter().filter(|link| link.works(now));
-            if working.all(|link| link.may_hold_command(now, timeout)) {
-                self.checkers.live_owner.on_node_fault(now, number);
-            }
         } else {
             self.checkers.live_owner.on_node_fault(until, number);
         }
