@@ -120,7 +120,10 @@ impl Session<'_> {
 
     fn write(&mut self, key: String, change: Change, reply: Reply) {
         match store::check_limits(&change).and_then(|()| self.leader()) {
-            Ok(leader) => self.start_bounded(store::write(leader, key, change, reply)),
+            Ok(leader) => {
+                let work = store::write(leader, key, change, reply);
+                self.tasks.start_in_order(work);
+            }
             Err(refusal) => reply.finish(refusal),
         }
     }
@@ -138,7 +141,10 @@ impl Session<'_> {
                 });
             }
             (Role::Leader { .. } | Role::Deposed { .. }, _) => match self.leader() {
-                Ok(leader) => self.start_bounded(store::read_as_leader(leader, query, reply)),
+                Ok(leader) => {
+                    let work = store::read_as_leader(leader, query, reply);
+                    self.tasks.start_in_order(work);
+                }
                 Err(refusal) => reply.finish(refusal),
             },
         }

@@ -2,7 +2,7 @@
 //! they need no thread of their own.
 
 use super::protocol::Id;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Wake, Waker};
@@ -10,6 +10,9 @@ use std::task::{Context, Wake, Waker};
 /// The most requests that may wait without a time limit. It is far below the socket's limit of
 /// outstanding requests, so that they can never keep a `resign` from being read.
 pub(super) const WAITS_MAX: usize = 64;
+
+/// The number under which the ordered requests are woken. Other requests count from 1.
+const ORDERED: u64 = 0;
 
 pub(super) type Work = Pin<Box<dyn Future<Output = ()>>>;
 
@@ -24,6 +27,8 @@ pub(super) enum Span {
 
 pub(super) struct Tasks {
     running: BTreeMap<u64, (Work, Span)>,
+    /// The leader's reads and writes. Only the first is polled, so no reply overtakes another.
+    ordered: VecDeque<Work>,
     started: u64,
     wake: Arc<dyn Fn(u64) + Send + Sync>,
 }
@@ -41,6 +46,7 @@ impl Tasks {
     pub(super) fn new(wake: impl Fn(u64) + Send + Sync + 'static) -> Self {
         Self {
             running: BTreeMap::new(),
+            ordered: VecDeque::new(),
             started: 0,
             wake: Arc::new(wake),
         }
@@ -48,7 +54,7 @@ impl Tasks {
 
     /// Returns a waker that only makes the loop run once more.
     pub(super) fn loop_waker(&self) -> Waker {
-        self.waker(0)
+        self.waker(ORDERED)
     }
 
     pub(super) fn has_room_to_wait(&self) -> bool {
@@ -62,13 +68,23 @@ impl Tasks {
         self.poll(self.started);
     }
 
+    /// Starts a request that the election has accepted already, and that completes by the end of
+    /// the term. It replies after all earlier ones of its kind.
+    pub(super) fn start_in_order(&mut self, work: Work) {
+        self.ordered.push_back(work);
+        self.poll(ORDERED);
+    }
+
     pub(super) fn poll(&mut self, number: u64) {
         let waker = self.waker(number);
-        if let Some((work, _)) = self.running.get_mut(&number)
-            && work
-                .as_mut()
-                .poll(&mut Context::from_waker(&waker))
-                .is_ready()
+        let mut context = Context::from_waker(&waker);
+        let mut is_done = |work: &mut Work| work.as_mut().poll(&mut context).is_ready();
+        if number == ORDERED {
+            while self.ordered.pop_front_if(&mut is_done).is_some() {}
+        } else if self
+            .running
+            .get_mut(&number)
+            .is_some_and(|it| is_done(&mut it.0))
         {
             self.running.remove(&number);
         }
@@ -81,5 +97,33 @@ impl Tasks {
 
     fn waker(&self, number: u64) -> Waker {
         Arc::new(TaskWaker(number, Arc::clone(&self.wake))).into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ORDERED, Tasks};
+    use std::cell::{Cell, RefCell};
+    use std::rc::Rc;
+    use std::task::Poll;
+
+    #[test]
+    fn a_request_that_is_done_at_once_waits_for_the_reply_before_it() {
+        let (mut tasks, replies) = (Tasks::new(|_| ()), Rc::new(RefCell::new(Vec::new())));
+        let done = [false, true].map(|is_done| Rc::new(Cell::new(is_done)));
+        for (number, is_done) in done.clone().into_iter().enumerate() {
+            let replies = Rc::clone(&replies);
+            tasks.start_in_order(Box::pin(std::future::poll_fn(move |_| {
+                if !is_done.get() {
+                    return Poll::Pending;
+                }
+                replies.borrow_mut().push(number);
+                Poll::Ready(())
+            })));
+        }
+        assert!(replies.borrow().is_empty());
+        done[0].set(true);
+        tasks.poll(ORDERED);
+        assert_eq!(*replies.borrow(), [0, 1]);
     }
 }
