@@ -52,7 +52,7 @@ impl Tasks {
         }
     }
 
-    /// Returns a waker that only makes the loop run once more.
+    /// Returns a waker that makes the loop run once more. A needless poll of a request is harmless.
     pub(super) fn loop_waker(&self) -> Waker {
         self.waker(ORDERED)
     }
