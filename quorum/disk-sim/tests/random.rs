@@ -144,6 +144,10 @@ const REGRESSION_SEEDS: &[(u64, &str)] = &[
         15_102,
         "the checker's clock for a recovery began before two stopped nodes had exited",
     ),
+    (
+        248_593_084_830_254,
+        "a challenger that expected a hand-over replaced the key with which its twin took the disk",
+    ),
 ];
 
 #[test]

@@ -392,12 +392,13 @@ impl Persistent {
         let is_as_noted = state.reservation == noted
             && holder.is_some_and(|key| matches!(self.owner_of(key), KeyOwner::Peer(_)))
             && self.foreign_registrations(state).is_empty();
-        if is_as_noted && !state.has_key(key) {
+        let is_registered = state.has_key(key);
+        if is_as_noted && !is_registered && self.may_skip_probe(state) {
             self.registered_on_hint = true;
             self.paths.clear_failures();
             self.register(None);
         } else {
-            self.read_mark(is_as_noted);
+            self.read_mark(is_as_noted && is_registered);
         }
     }
 

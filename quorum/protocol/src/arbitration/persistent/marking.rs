@@ -212,11 +212,9 @@ impl Persistent {
         })
     }
 
-    /// Returns whether this challenger registers for a new mark at once. Beside a twin it probes
-    /// first, as after any lost race, because both would otherwise replace each other's keys.
+    /// Returns whether this challenger registers for a new mark at once.
     pub(super) fn follows_mark(&self, state: &PersistentState) -> bool {
-        let mut keys = state.registrations.iter().map(|one| one.key);
-        self.is_handed_over(state.reservation) && !keys.any(|key| self.may_be_twins(key))
+        self.is_handed_over(state.reservation) && self.may_skip_probe(state)
     }
 
     /// Returns whether this challenger looks out for a mark of the holder that it has noted. It

@@ -158,6 +158,13 @@ impl Persistent {
         }
     }
 
+    /// Returns whether a challenger may register again without a probe, for a quick hand-over. Beside
+    /// a twin it may not, because it could replace the key with which that twin is taking the disk.
+    pub(super) fn may_skip_probe(&self, state: &PersistentState) -> bool {
+        let mut keys = state.registrations.iter().map(|one| one.key);
+        !keys.any(|key| self.may_be_twins(key))
+    }
+
     /// Deals with keys that may be a twin's. Returns `false` if the node may register now.
     pub(super) fn look_for_twin(&mut self, state: &PersistentState) -> bool {
         let policy = self.dispatch.config.policy;
