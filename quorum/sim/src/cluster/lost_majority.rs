@@ -112,7 +112,7 @@ fn nodes_unaware_of_recovery(world: &World) -> Vec<u8> {
     waiting
 }
 
-/// Resets a node to start without a replica on the current disk, as an operator would with a new
+/// Empties a node's state directory and gives it the current disk, as an operator would with a new
 /// invitation.
 fn reset_node(world: &mut World, number: u8) {
     let disk = world.quorum_disk();
@@ -120,6 +120,7 @@ fn reset_node(world: &mut World, number: u8) {
     let host = world.host(number);
     (host.files, host.set) = ([DatabaseReplica::default()].into(), None);
     host.seat = QuorumDiskRecord { disk, wwid };
+    host.given_up = None;
 }
 
 fn draw_duration(rng: &mut Rng, most: Duration) -> Duration {

@@ -53,6 +53,7 @@ fn regression_seeds_keep_the_invariants() {
     // * A readmitted machine never learned of its admission, and contended based on the log of its
     //   earlier membership.
     // * A clone contended, because only its disk knew that it had become the sole voter.
+    // * The simulated operator emptied each node's state directory, but left its recovery note.
     for seed in [
         3_646_718_133,
         7_000_174,
@@ -61,6 +62,7 @@ fn regression_seeds_keep_the_invariants() {
         5_000_069,
         9_010_543,
         970_101_433,
+        115_546,
     ] {
         let report = run(seed, Guards::default(), false);
         assert!(
