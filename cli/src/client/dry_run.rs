@@ -122,14 +122,8 @@ impl Report for PlanReport {
             writeln!(page, "nothing stops or starts")?;
         }
         for remark in &notes(plan) {
-            let warning = remark.strip_prefix("warning: ");
-            let (label, remark) =
-                warning.map_or(("note", remark.as_str()), |text| ("warning", text));
-            writeln!(
-                page,
-                "{WARNING_STYLE}{label}:{WARNING_STYLE:#} {}",
-                escape_control_chars(remark)
-            )?;
+            let remark = escape_control_chars(remark);
+            writeln!(page, "{WARNING_STYLE}{remark}{WARNING_STYLE:#}")?;
         }
         if let Some(file) = &self.file_details {
             for node in &file.invite {

@@ -170,11 +170,7 @@ function difference({ op, key, from, to }) {
   return h('li', {}, h('code', {}, `${sign} ${name}`, to != null && ` = ${to}`, was));
 }
 
-function remark(text) {
-  const warning = /^warning: (.*)/s.exec(text)?.[1];
-  if (!warning) return h('p', { class: 'output' }, capital(text));
-  return h('p', { class: 'output warn toned marked' }, `Warning: ${warning}`);
-}
+const remark = (text) => h('p', { class: 'output warn toned' }, capital(text));
 
 const note = ({ tone, lines, remarks = [], differences }) =>
   h(
