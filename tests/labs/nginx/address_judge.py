@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
-from lab import expect, until
+from lab import until
 from machines import ip
 from polling import Client
 from relayed_target import in_background
@@ -19,6 +19,7 @@ ADDRESS = f"{LAN}.50"
 ARP = b"\x08\x06"
 ARP_PAUSE_S = 0.02
 TCP_PAUSE_S = 0.1
+PAGE_PAUSE_S = 0.2
 # No address moves to another host and back within this time.
 ROUND_TRIP_S = 1.0
 STEADY_S = 2.0
@@ -40,7 +41,8 @@ class Visitor(Client):
     """An ordinary client, with its kernel's ARP cache, and the patience for an emulated host."""
 
     def ask(self) -> str:
-        with suppress(OSError), socket.create_connection(self.server, 1) as connection:
+        timeout = 5 * self.pause_s
+        with suppress(OSError), socket.create_connection(self.server, timeout) as connection:
             connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
             with connection.makefile("rb") as response:
                 return response.read(4096).partition(b"\r\n\r\n")[2].decode()
@@ -50,14 +52,14 @@ class Visitor(Client):
 class Judge:
     """Asks everybody by ARP, connects to the address on each host, and fetches the page."""
 
-    def __init__(self, hosts: list[int], page: str) -> None:
-        self.page, self.lock = page, threading.Lock()
+    def __init__(self, hosts: list[int], page: str, pace: int) -> None:
+        """`pace` multiplies the pauses between probes, which would overload an emulated host."""
+        self.page, self.pace, self.lock = page, pace, threading.Lock()
         self.requests: list[float] = []
         self.first_to_answer: dict[int, int] = {}
         self.recent = deque[Answer]()
         self.counts = Counter[str]()
-        # The first proof of two hosts by each protocol.
-        self.violations: dict[str, str] = {}
+        self.violations: list[str] = []
         self.excused_until = dict.fromkeys(hosts, 0.0)
         self.owner = 0
         ip([f"address add {LAN}.100/24 dev lan"])
@@ -74,7 +76,7 @@ class Judge:
         self.wire.bind(("lan", int.from_bytes(ARP)))
         in_background(self.ask_by_arp)
         in_background(self.listen, {mac(host): host for host in hosts})
-        self.visitor = Visitor(ADDRESS, 80, 0.2)
+        self.visitor = Visitor(ADDRESS, 80, PAGE_PAUSE_S * pace)
 
     def ask_by_arp(self) -> None:
         """A reply repeats the sender's hardware address, so that carries the request's number."""
@@ -84,7 +86,7 @@ class Judge:
             sender = b"\x06\0" + len(self.requests).to_bytes(4)
             self.requests.append(time.monotonic())
             self.wire.send(head + sender + tail)
-            time.sleep(ARP_PAUSE_S)
+            time.sleep(ARP_PAUSE_S * self.pace)
 
     def listen(self, hosts: dict[str, int]) -> None:
         while True:
@@ -95,14 +97,14 @@ class Judge:
 
     def connect(self, host: int) -> None:
         """A refusal is an answer too: a host without the address says nothing."""
+        source, pause = (f"{LAN}.{100 + host}", 0), TCP_PAUSE_S * self.pace
         while True:
             sent = time.monotonic()
             with suppress(OSError):
                 with suppress(ConnectionRefusedError):
-                    source = f"{LAN}.{100 + host}", 0
-                    socket.create_connection((ADDRESS, 80), 2 * TCP_PAUSE_S, source).close()
+                    socket.create_connection((ADDRESS, 80), 2 * pause, source).close()
                 self.record(Answer(host, sent, time.monotonic()))
-            time.sleep(TCP_PAUSE_S)
+            time.sleep(pause)
 
     def record(self, answer: Answer, request: int | None = None) -> None:
         protocol, host = "TCP" if request is None else "ARP", answer.host
@@ -114,18 +116,22 @@ class Judge:
             self.owner = host
             if request is not None:
                 if (first := self.first_to_answer.setdefault(request, host)) != host:
-                    self.accuse("ARP", first, host)
+                    self.accuse("ARP", first, host, answer.sent)
                 return
-            while self.recent and self.recent[0].sent < answer.received - ROUND_TRIP_S:
+            while self.recent and self.recent[0].sent < answer.received - ROUND_TRIP_S * self.pace:
                 self.recent.popleft()
             own = next((one for one in self.recent if one.host == host), answer)
             for other in self.recent:
                 if other.host != host and own.received < other.sent < other.received < answer.sent:
-                    self.accuse("TCP", host, other.host)
+                    self.accuse("TCP", host, other.host, other.sent)
             self.recent.append(answer)
 
-    def accuse(self, protocol: str, one: int, other: int) -> None:
-        self.violations.setdefault(protocol, f"hosts {one} and {other} at {time.strftime('%T')}")
+    def accuse(self, protocol: str, one: int, other: int, sent: float) -> None:
+        text = f"hosts {one} and {other} have both answered by {protocol}"
+        for host in one, other:
+            if 0 <= (late := sent - self.excused_until[host]) < 10:
+                text += f", {late * 1000:.0f} ms after host {host} ran again"
+        self.violations.append(text)
 
     @contextmanager
     def excusing(self, host: int) -> Iterator[None]:
@@ -133,15 +139,16 @@ class Judge:
         yield
         self.excused_until[host] = time.monotonic()
 
-    def check(self) -> None:
-        expect(not self.violations, f"two hosts have answered for the address: {self.violations}")
+    def take_violations(self) -> list[str]:
+        with self.lock:
+            found, self.violations = self.violations, []
+        return found
 
     def until_served(self, seconds: float, other_than: int = 0) -> None:
         """Waits for an unbroken run of right pages, whose requests are all sent from now on."""
         began = time.time()
 
         def is_served() -> bool:
-            self.check()
             attempts = self.visitor.attempts
             for one in reversed(attempts):
                 if one.sent < began or one.node != self.page:

@@ -14,7 +14,7 @@ import guests
 from address_judge import LAN, mac
 from guest import script
 from guests import ARRAY_NUMBER, FABRICS, PORTALS, Host
-from lab import WORK, expect, run, until
+from lab import WORK, expect, run, say, until
 from machines import CGROUP2, ip
 from manual_pages import ROOT
 from transports import Iscsi
@@ -24,6 +24,12 @@ NUMBERS = [1, 2, 4]
 SYSTEM = Path(WORK) / "root"
 PACKAGES = "systemd-sysv,dbus,udev,kmod,iproute2,procps,open-iscsi,multipath-tools,nginx-light,curl"
 URL = f"iscsi://{PORTALS[1]}/iqn.2026-01.local.qctl:disk/0"
+# An emulated host boots much faster without these.
+MASKED = """timers.target getty.target e2scrub_reap.service dbus.service dbus.socket
+    modprobe@.service systemd-logind.service systemd-udev-trigger.service systemd-sysusers.service
+    systemd-modules-load.service systemd-random-seed.service systemd-update-utmp.service
+    systemd-update-utmp-runlevel.service dev-hugepages.mount dev-mqueue.mount sys-kernel-debug.mount
+    sys-kernel-tracing.mount""".split()
 INIT = f"""#!/bin/sh
 export PATH=/usr/sbin:/usr/bin
 mount -t proc proc /proc
@@ -37,14 +43,17 @@ for network in {LAN} {" ".join(FABRICS.values())}; do
     ip address add $network.${{address##*.}}/24 dev eth$card; ip link set eth$card up
     card=$((card + 1))
 done
-exec /lib/systemd/systemd --unit=multi-user.target
+exec /lib/systemd/systemd --unit=multi-user.target --show-status=no
 """
 SHELL = """#!/bin/sh
 exec 3<>"$(echo /dev/vport*p1)"
 echo @@0 >&3
 while read -r line <&3; do sh -c "$line" >&3 2>&1 3>&- </dev/null; echo "@@$?" >&3; done
 """
-MULTIPATH = f"""overrides {{
+MULTIPATH = f"""defaults {{
+    find_multipaths greedy
+}}
+overrides {{
     no_path_retry queue
 }}
 multipaths {{
@@ -225,6 +234,7 @@ def emulated(program: Path, stack: ExitStack) -> Site:
     guests.put_modules(SYSTEM / "modules/array", kernel.modules(iscsi.array_modules))
     guests.build_fabrics()
     array = Host(ARRAY_NUMBER, print)
+    ip([f"link set to-{array.name} nomaster"])
     stack.callback(array.take_power)
     array.boot()
 
@@ -238,13 +248,15 @@ def emulated(program: Path, stack: ExitStack) -> Site:
     units = SYSTEM / "etc/systemd/system"
     (units / "lab.service").write_text("[Service]\nExecStart=/usr/bin/lab-shell\n")
     (units / "multi-user.target.wants/lab.service").symlink_to("../lab.service")
-    for name in "timers.target", "getty.target", "e2scrub_reap.service":
+    shutil.rmtree(SYSTEM / "usr/lib/systemd/system-generators")
+    for name in MASKED:
         (units / name).symlink_to("/dev/null")
     hosts = [Emulated(number) for number in NUMBERS]
     for host in hosts:
         stack.callback(host.take_power)
         host.boot()
     iscsi.export(array, [host.host for host in hosts])
+    say("the array exports the disk")
     for host in hosts:
         host.sh(f"""
             for portal in {" ".join(PORTALS.values())}; do
@@ -255,5 +267,6 @@ def emulated(program: Path, stack: ExitStack) -> Site:
     for host in hosts:
         host.sh("until dmsetup status data | grep -q ':[0-9]* A .*:[0-9]* A '; do sleep 1; done")
         host.sh("udevadm settle")
+    say("each host has two paths")
     assert array.process
     return list(hosts), array.process
