@@ -45,7 +45,7 @@ mod witness;
 
 use clap::CommandFactory;
 use command_line::{Cli, Command, Full};
-use qctl_toolkit::command_line::{parse, print_error};
+use qctl_toolkit::command_line::{Lazy, parse, print_error};
 use qctl_toolkit::common::exit::Failure;
 use qctl_toolkit::common::output::{Colour, Output};
 use qctl_toolkit::pacemaker::expand_agent_link;
@@ -90,7 +90,7 @@ pub fn run() -> ExitCode {
     let redirection = destination.map(|host| client::Redirection::begin(host, &typed()));
     let result = match (redirection.transpose(), cli.added_command()) {
         (Ok(_redirection), _) => cli.run(&mut context),
-        (Err(why), Some(Command::Status(args))) if args.nagios => {
+        (Err(why), Some(Command::Status(Lazy(args)))) if args.nagios => {
             status::nagios::report(&mut context.output, Err(why))
         }
         (Err(why), _) => Err(why),

@@ -9,6 +9,7 @@ use crate::{
     access, alert, app, bench, client, cluster, config, console, demo, events, group, network,
     node, pacemaker, resource, roll, schema, secret, sim, status, witness,
 };
+use qctl_toolkit::command_line::Lazy;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::Output;
 use qctl_toolkit::common::{Context, Run};
@@ -53,43 +54,43 @@ impl Variant for Full {
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
     /// Create a cluster, add machines, start and stop it
-    Cluster(cluster::Args),
+    Cluster(Lazy<cluster::Args>),
     /// Show the whole cluster on one page; exits with 36 if something is wrong
-    Status(status::Args),
+    Status(Lazy<status::Args>),
     /// Manage groups: the services that the cluster keeps running
-    Group(group::Args),
+    Group(Lazy<group::Args>),
     /// Manage resources: the addresses, file systems and programs of a group
-    Resource(Box<resource::Args>),
+    Resource(Lazy<resource::Args>),
     /// Manage passwords and keys for resources and power devices
-    Secret(secret::Args),
+    Secret(Lazy<secret::Args>),
     /// Manage the machines of the cluster
-    Node(node::Args),
+    Node(Lazy<node::Args>),
     /// Patch or reboot the nodes one after another, while the groups stay up
-    Roll(roll::Args),
+    Roll(Lazy<roll::Args>),
     /// Manage the networks that nodes and clients use
-    Network(network::Args),
+    Network(Lazy<network::Args>),
     /// Export and apply the configuration; read and set database keys
-    Config(config::Args),
+    Config(Lazy<config::Args>),
     /// List what has happened in the cluster
-    Events(events::Args),
+    Events(Lazy<events::Args>),
     /// Show when groups were down, for how long, and why
-    History(status::history::Args),
+    History(Lazy<status::history::Args>),
     /// Manage the programs and URLs that are notified of events
-    Alert(alert::Args),
+    Alert(Lazy<alert::Args>),
     /// Explain the state of a group, a node, a resource or the disk
-    Why(status::why::Args),
+    Why(Lazy<status::why::Args>),
     /// Predict what a failure would do
-    Plan(status::plan::Args),
+    Plan(Lazy<status::plan::Args>),
     /// Show the cluster in a browser, and start, stop and move groups there
-    Console(console::Args),
+    Console(Lazy<console::Args>),
     /// Let other machines reach the cluster over HTTPS, with tokens
-    Access(access::Args),
+    Access(Lazy<access::Args>),
     /// For scripts that run as a group: check the lease, wait for a move
-    App(app::Args),
+    App(Lazy<app::Args>),
     /// Run this node's cluster service; normally started by systemd
-    Serve(cluster::Serve),
+    Serve(Lazy<cluster::Serve>),
     /// Set up a third machine that lets two nodes fail over without a shared disk
-    Witness(witness::Args),
+    Witness(Lazy<witness::Args>),
     #[command(flatten)]
     Hidden(Role),
 }
@@ -97,25 +98,25 @@ pub(crate) enum Command {
 impl Run for Command {
     fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self {
-            Self::Cluster(args) => args.run(context),
-            Self::Status(args) => args.run(context),
-            Self::Group(args) => args.run(context),
-            Self::Resource(args) => args.run(context),
-            Self::Secret(args) => args.run(context),
-            Self::Node(args) => args.run(context),
-            Self::Roll(args) => args.run(context),
-            Self::Network(args) => args.run(context),
-            Self::Config(args) => args.run(context),
-            Self::Events(args) => args.run(context),
-            Self::History(args) => args.run(context),
-            Self::Alert(args) => args.run(context),
-            Self::Why(args) => args.run(context),
-            Self::Plan(args) => args.run(context),
-            Self::Console(args) => args.run(context),
-            Self::Access(args) => args.run(context),
-            Self::App(args) => args.run(context),
-            Self::Serve(args) => args.run(context),
-            Self::Witness(args) => args.run(context),
+            Self::Cluster(Lazy(args)) => args.run(context),
+            Self::Status(Lazy(args)) => args.run(context),
+            Self::Group(Lazy(args)) => args.run(context),
+            Self::Resource(Lazy(args)) => args.run(context),
+            Self::Secret(Lazy(args)) => args.run(context),
+            Self::Node(Lazy(args)) => args.run(context),
+            Self::Roll(Lazy(args)) => args.run(context),
+            Self::Network(Lazy(args)) => args.run(context),
+            Self::Config(Lazy(args)) => args.run(context),
+            Self::Events(Lazy(args)) => args.run(context),
+            Self::History(Lazy(args)) => args.run(context),
+            Self::Alert(Lazy(args)) => args.run(context),
+            Self::Why(Lazy(args)) => args.run(context),
+            Self::Plan(Lazy(args)) => args.run(context),
+            Self::Console(Lazy(args)) => args.run(context),
+            Self::Access(Lazy(args)) => args.run(context),
+            Self::App(Lazy(args)) => args.run(context),
+            Self::Serve(Lazy(args)) => args.run(context),
+            Self::Witness(Lazy(args)) => args.run(context),
             Self::Hidden(role) => Ok(role.run()?),
         }
     }

@@ -147,6 +147,14 @@ fn help_lists_global_options_separately() {
 }
 
 #[test]
+fn no_top_level_command_has_an_alias() {
+    // `Lazy` recognises a command only by its name.
+    for command in Cli::command().get_subcommands() {
+        assert_eq!(command.get_all_aliases().next(), None);
+    }
+}
+
+#[test]
 fn help_lists_every_visible_command_once() {
     let root = root_command::<Full>();
     let help = root.clone().render_help().to_string();

@@ -3,6 +3,7 @@
 //! | file | purpose |
 //! |---|---|
 //! | [`root`] | the top-level commands |
+//! | [`lazy`] | describes only the command that was typed |
 //! | [`overview`] | the commands in `qctl --help`, grouped by task |
 //! | [`page`] | renders a command as a manual page |
 //! | [`tables`] | exit codes, privileges, equivalents of other tools' commands |
@@ -16,6 +17,7 @@
 mod completions;
 mod fish;
 mod hints;
+mod lazy;
 mod overview;
 mod page;
 mod passwords;
@@ -25,6 +27,7 @@ pub mod tables;
 mod usage;
 
 pub use completions::completion_script;
+pub use lazy::Lazy;
 pub(crate) use overview::cluster_commands;
 pub use overview::root_command;
 pub use root::Cli;
@@ -49,9 +52,11 @@ prints JSON with --json; `qctl schema` lists the schemas.";
 
 /// Parses the program's arguments. A request for help or the version is an error too.
 pub fn parse<V: Variant>(arguments: &[OsString]) -> Result<Cli<V>, clap::Error> {
-    let root = root_command::<V>();
+    let root = lazy::only_for(arguments, Cli::<V>::command);
     passwords::refuse_in_urls(&root, arguments)?;
-    let mut matches = root.try_get_matches_from(arguments)?;
+    // An error may suggest any command.
+    let explain = |_| root_command::<V>().try_get_matches_from(arguments);
+    let mut matches = root.try_get_matches_from(arguments).or_else(explain)?;
     Cli::from_arg_matches_mut(&mut matches)
 }
 

@@ -1,5 +1,6 @@
 //! The top-level commands of `qctl`.
 
+use super::Lazy;
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::Output;
 use crate::common::{Context, Global, Run};
@@ -21,25 +22,25 @@ pub struct Cli<V: Variant> {
 #[derive(Subcommand)]
 enum Command<V: Variant> {
     /// Watch a failover on an emulated disk; needs no hardware and no root
-    Demo(demo::Args<V::DemoCluster>),
+    Demo(Lazy<demo::Args<V::DemoCluster>>),
     /// Inspect a shared disk, reserve it, reset it
-    Disk(disk::Args),
+    Disk(Lazy<disk::Args>),
     /// Create, inspect, verify and salvage the recovery log of a quorum disk
-    Log(log::Args),
+    Log(Lazy<log::Args>),
     /// Take ownership of a disk, and run a command while this host owns it
-    Arbitrate(Box<arbitrate::Args>),
+    Arbitrate(Lazy<arbitrate::Args>),
     /// Elect one leader among the programs that share a disk, and store its keys there
-    Elect(Box<arbitrate::elect::Args>),
+    Elect(Lazy<arbitrate::elect::Args>),
     #[command(flatten)]
     More(V::Commands),
     /// Import a Pacemaker configuration; fence and resource agents for Pacemaker
-    Pacemaker(pacemaker::Args<V::PacemakerImport>),
+    Pacemaker(Lazy<pacemaker::Args<V::PacemakerImport>>),
     /// Measure a disk, arbitration on it, and failover
-    Bench(bench::Args<V::BenchCluster>),
+    Bench(Lazy<bench::Args<V::BenchCluster>>),
     /// Serve an emulated shared disk over iSCSI
-    Target(target::Args),
+    Target(Lazy<target::Args>),
     /// Simulate arbitration with injected faults, and calculate its timeouts
-    Sim(Box<sim::Args<V::SimArbitration, V::SimCluster, V::SimGrowth>>),
+    Sim(Lazy<sim::Args<V::SimArbitration, V::SimCluster, V::SimGrowth>>),
     /// Print the version, the commit and the protocol level
     Version(version::Args),
     /// Print a JSON schema of this program's output
@@ -74,21 +75,21 @@ impl<V: Variant> Cli<V> {
     /// Runs the command.
     pub fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.command {
-            Command::Demo(args) => args.run(context),
-            Command::Disk(args) => args.run(V::held_by_service, context),
-            Command::Log(args) => args.run(
+            Command::Demo(Lazy(args)) => args.run(context),
+            Command::Disk(Lazy(args)) => args.run(V::held_by_service, context),
+            Command::Log(Lazy(args)) => args.run(
                 V::DECODE_CHANGE,
                 arbitrate::retime::run,
                 arbitrate::retime::moving::run,
                 context,
             ),
-            Command::Arbitrate(args) => args.run(context),
-            Command::Elect(args) => args.run(context),
+            Command::Arbitrate(Lazy(args)) => args.run(context),
+            Command::Elect(Lazy(args)) => args.run(context),
             Command::More(command) => command.run(context),
-            Command::Pacemaker(args) => args.run(context),
-            Command::Bench(args) => args.run(context),
-            Command::Target(args) => args.run(context),
-            Command::Sim(args) => args.run(context),
+            Command::Pacemaker(Lazy(args)) => args.run(context),
+            Command::Bench(Lazy(args)) => args.run(context),
+            Command::Target(Lazy(args)) => args.run(context),
+            Command::Sim(Lazy(args)) => args.run(context),
             Command::Version(args) => args.run(context),
             Command::Schema(args) => args.run::<V::Schemas>(context),
             Command::Completions(args) => args.run(&Self::command(), context),
