@@ -12,7 +12,7 @@
 
 use super::setup::simulated_host_dir;
 use crate::common::exit::{Exit, Failure};
-use quorum_arbiter::arbiter::{Ownership, now};
+use quorum_arbiter::arbiter::{Ownership, make_thread_urgent, now};
 use quorum_arbiter::host::runtime_dir;
 use quorum_arbiter::keeper::guard::{Cover, Guard};
 use quorum_arbiter::process::threads;
@@ -163,6 +163,8 @@ impl Address {
 
     /// Passes each proof to the guard, and withdraws the address after the last.
     fn follow(&self, since: Instant, ownership: &Ownership) -> Result<bool, Trouble> {
+        // After a pause of the host, a successor may already answer for the address.
+        let _reported_by_arbiter = make_thread_urgent();
         let is_own = |it: &&Taken| it.since == since;
         let mut until = Instant::ZERO;
         while let Ok(further) = ownership.wait_for_proof_beyond(until) {
