@@ -121,9 +121,10 @@ class Judge:
             while self.recent and self.recent[0].sent < answer.received - ROUND_TRIP_S * self.pace:
                 self.recent.popleft()
             own = next((one for one in self.recent if one.host == host), answer)
-            for other in self.recent:
+            for other in list(self.recent):
                 if other.host != host and own.received < other.sent < other.received < answer.sent:
                     self.accuse("TCP", host, other.host, other.sent)
+                    self.recent.remove(other)
             self.recent.append(answer)
 
     def accuse(self, protocol: str, one: int, other: int, sent: float) -> None:
