@@ -148,6 +148,10 @@ const REGRESSION_SEEDS: &[(u64, &str)] = &[
         248_593_084_830_254,
         "a challenger that expected a hand-over replaced the key with which its twin took the disk",
     ),
+    (
+        81_519_949_356_562,
+        "a challenger that lost to its twin left its key on the disk",
+    ),
 ];
 
 #[test]

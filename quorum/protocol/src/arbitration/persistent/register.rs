@@ -118,13 +118,7 @@ impl Persistent {
             // Replacing that key would depose the twin. The next probe tests it with a canary.
             self.paths.forget(key);
             let wait = self.dispatch.config.times.challenge_wait;
-            // Twins register for a mark at the same moment, so this one may have a key by now.
-            let is_mark = |key| self.stop_mark(key).is_some();
-            if matches!(&self.phase, Phase::Registering(it) if it.first_holder.is_some_and(is_mark))
-            {
-                return self.leave(AfterLeaving::Rest(self.dispatch.now + wait));
-            }
-            return self.rest_for(wait);
+            return self.leave(AfterLeaving::Rest(self.dispatch.now + wait));
         }
         let own = |key: &Key| self.key == Some(*key) || self.paths.own_keys().contains(key);
         let by_another = |held: &Reservation| held.key.is_some_and(|key| !own(&key));
