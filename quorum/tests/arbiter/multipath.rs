@@ -22,6 +22,8 @@ enum Link {
     /// An ALUA port that accepts reservation commands, but no I/O.
     Standby,
     CutAtNextWrite,
+    /// Nothing passes until a probe arrives, so the arbiter's own retries cannot succeed.
+    CutUntilProbed,
     /// Calls a function while each write is in flight.
     Observed(Arc<dyn Fn() + Send + Sync>),
     /// Nothing passes. The write that was in flight may still be delivered.
@@ -40,7 +42,11 @@ impl Device for Cable {
         use Command::{Read, TestUnitReady, Write};
         let mut link = self.1.lock().unwrap();
         match (&*link, Command::parse(cdb.as_bytes()).unwrap(), data) {
-            (Link::Cut(_), ..) => Err(DeviceError::TimedOut),
+            (Link::CutUntilProbed, TestUnitReady, data) => {
+                *link = Link::Up;
+                self.0.execute(cdb, data, bound)
+            }
+            (Link::Cut(_) | Link::CutUntilProbed, ..) => Err(DeviceError::TimedOut),
             (Link::CutAtNextWrite, Write { .. }, Data::Out(bytes)) => {
                 *link = Link::Cut(Some((*cdb, bytes.to_vec())));
                 Err(DeviceError::TimedOut)
@@ -92,7 +98,7 @@ impl San {
         *self.links[path].lock().unwrap() = link;
     }
 
-    fn open(&self) -> (Disk, Lun) {
+    fn open_without_log(&self) -> Disk {
         let [mut disk, second] = [0, 1].map(|path| {
             let cable = |device| Box::new(Cable(device, Arc::clone(&self.links[path]))) as _;
             let options = Options {
@@ -102,6 +108,11 @@ impl San {
             scsi::disk::open(&self.name(path), &options).unwrap()
         });
         disk.paths.extend(second.paths);
+        disk
+    }
+
+    fn open(&self) -> (Disk, Lun) {
+        let mut disk = self.open_without_log();
         let lun = Lun::on_disk(&mut disk, TIMEOUT).unwrap();
         (disk, lun)
     }
@@ -267,6 +278,22 @@ fn a_path_that_was_down_at_the_take_carries_the_log_later() {
     san.set(0, Link::Up);
     continue_log(&lun, &ownership, 1);
     assert_eq!(san.deliver_lost_write(1), Status::RESERVATION_CONFLICT);
+}
+
+#[test]
+fn a_returning_path_is_probed_and_registered_without_a_log() {
+    let san = San::new();
+    san.set(0, Link::CutUntilProbed);
+    let arbiter = Arbiter::start_on_disk(san.open_without_log(), None, san.world.settings(1));
+    let mut owner = Owner::start_feeding(arbiter.unwrap());
+    let joined = ArbiterEvent::Arbitration(Event::Path {
+        path: PathId(0),
+        usable: true,
+    });
+    owner.wait_for_notice("the path is registered", |what| {
+        (*what == joined).then_some(())
+    });
+    assert_eq!(san.world.state().registrations.len(), 2);
 }
 
 #[test]

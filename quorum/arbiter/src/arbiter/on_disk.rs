@@ -4,7 +4,7 @@ use super::lost_write_file::LostWriteFile;
 use super::path_watcher::PathWatcher;
 use super::{Arbiter, ContendOptions, HostFacts, QuorumLog, Settings, StartError};
 use crate::arbiter::NexusLocks;
-use crate::lun::Lun;
+use crate::lun::{Lun, LunPaths};
 use quorum_protocol::arbitration::{Mode, PathTraits};
 use scsi::disk::{Disk, NewPaths};
 use scsi::procedures::fence::is_lio;
@@ -31,7 +31,7 @@ pub(crate) struct Preparation {
 /// # Errors
 /// See [`StartError`].
 pub(crate) fn start_on_disk(
-    disk: Disk,
+    mut disk: Disk,
     lun: Option<&Lun>,
     log: Option<Box<dyn QuorumLog>>,
     mut settings: Settings,
@@ -40,7 +40,7 @@ pub(crate) fn start_on_disk(
 ) -> Result<Arbiter, StartError> {
     let config = &mut settings.config;
     config.paths = u16::try_from(disk.paths.len()).map_err(io::Error::other)?;
-    let interval = config.times.defend_interval;
+    let (interval, command_bound) = (config.times.defend_interval, config.times.command_bound);
     let new_paths = NewPaths::watch(&disk).filter(|_| config.mode == Mode::Persistent);
     let traits = PathTraits {
         may_grow: new_paths.is_some(),
@@ -48,6 +48,14 @@ pub(crate) fn start_on_disk(
         may_hide_paths: (disk.paths.iter()).any(|path| !is_direct(path.way, &disk.identity)),
     };
     let path_count = config.paths;
+    let is_watched = new_paths.is_some() || path_count > 1;
+    let paths = match lun {
+        Some(lun) => Some(Arc::clone(lun.paths())),
+        // The paths are probed without a log too, because multipath soon sends a file system's
+        // writes down one that has returned, and those fail until it is registered.
+        None if is_watched => LunPaths::take_from(&mut disk, command_bound).map(Arc::new),
+        None => None,
+    };
     let (mut names, mut handles) = (Vec::new(), Vec::new());
     for path in disk.paths {
         settings.nexuses.extend(path.lock_names);
@@ -68,15 +76,15 @@ pub(crate) fn start_on_disk(
     let file = LostWriteFile::of(&settings);
     let check = || lun.map_or(Ok(()), |lun| file.check_drained(lun));
     let arbiter = Arbiter::launch(handles, log, settings, contend, host, check)?;
-    if let Some(lun) = lun {
-        lun.attach_companion(arbiter.companion());
-        lun.paths().connect(Arc::clone(&arbiter.log_paths));
+    if let Some(paths) = &paths {
+        paths.attach_companion(&arbiter.companion());
+        paths.connect(Arc::clone(&arbiter.log_paths));
     }
-    if new_paths.is_some() || lun.is_some_and(|lun| lun.paths().count() > 1) {
+    if is_watched {
         arbiter.log_paths.remember_lost_writes_in(file);
         let watcher = PathWatcher {
             log_paths: Arc::clone(&arbiter.log_paths),
-            lun: lun.cloned(),
+            paths,
             new_paths,
             waiting: Vec::new(),
             path_count,

@@ -4,7 +4,7 @@ use super::lock::NexusLocks;
 use super::log_paths::{LogPaths, PathUpdate};
 use crate::host::now;
 use crate::host::realtime::STACK_BYTES;
-use crate::lun::Lun;
+use crate::lun::LunPaths;
 use quorum_protocol::arbitration::PathId;
 use scsi::device::Companion;
 use scsi::disk::{NewPaths, Options, Path, Purpose};
@@ -17,7 +17,7 @@ const PATHS_MAX: u16 = 256;
 
 pub(super) struct PathWatcher {
     pub(super) log_paths: Arc<LogPaths>,
-    pub(super) lun: Option<Lun>,
+    pub(super) paths: Option<Arc<LunPaths>>,
     pub(super) new_paths: Option<NewPaths>,
     /// New paths whose nexus another process has locked.
     pub(super) waiting: Vec<Path>,
@@ -32,8 +32,8 @@ impl PathWatcher {
         let watch = move || {
             while self.log_paths.sleep(interval) {
                 self.add_new_paths();
-                if let Some(lun) = &self.lun {
-                    lun.paths().repair();
+                if let Some(paths) = &self.paths {
+                    paths.repair();
                 }
             }
         };
@@ -59,9 +59,9 @@ impl PathWatcher {
                 continue;
             }
             self.log_paths.send(PathUpdate::Added(path.reservations));
-            if let (Some(lun), Some(mut device)) = (&self.lun, path.device) {
+            if let (Some(paths), Some(mut device)) = (&self.paths, path.device) {
                 device.accompany(Arc::clone(&self.thread_setup));
-                lun.paths().add(PathId(self.path_count), path.name, device);
+                paths.add(PathId(self.path_count), path.name, device);
             }
             self.path_count += 1;
         }

@@ -45,12 +45,12 @@ mod path;
 mod paths;
 mod storage;
 
+pub(crate) use paths::LunPaths;
 pub use storage::{LunReader, LunStorage};
 
 use crate::arbiter::Ownership;
 use failure::{Cause, Failure};
 use pace::TransferSizer;
-use paths::LunPaths;
 use quorum_protocol::arbitration::PathId;
 use scsi::device::attentions::ATTENTIONS_MAX;
 use scsi::device::{Companion, Data, Device};
@@ -110,7 +110,7 @@ pub struct Lun {
 }
 
 struct Shared {
-    paths: LunPaths,
+    paths: Arc<LunPaths>,
     wwid: Option<String>,
     /// Held during each write and flush, so that at most one write can be lost at a time.
     writing: Mutex<()>,
@@ -217,7 +217,7 @@ impl Lun {
             writes.restart();
         }
         let shared = Shared {
-            paths,
+            paths: Arc::new(paths),
             wwid: disk.and_then(|disk| disk.identity.wwid.clone()),
             writing: Mutex::default(),
             block_bytes: size.block_bytes,
@@ -273,9 +273,7 @@ impl Lun {
     /// has returned. For a log on an arbiter's nexus, pass [`crate::arbiter::Arbiter::companion`],
     /// so that no other arbiter gets the nexus while a write is in flight.
     pub fn attach_companion(&self, with: Companion) {
-        for path in self.paths().all() {
-            path.attach_companion(Arc::clone(&with));
-        }
+        self.paths().attach_companion(&with);
     }
 
     /// Closes the devices as if all clones were dropped, which a thread that hangs cannot do.
@@ -283,7 +281,7 @@ impl Lun {
         self.paths().all().iter().for_each(|path| path.close());
     }
 
-    pub(crate) fn paths(&self) -> &LunPaths {
+    pub(crate) fn paths(&self) -> &Arc<LunPaths> {
         &self.shared.paths
     }
 

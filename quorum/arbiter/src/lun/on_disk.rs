@@ -2,7 +2,6 @@
 
 use super::paths::LunPaths;
 use super::{Lun, READ_CAPACITY};
-use quorum_protocol::arbitration::PathId;
 use scsi::device::Data;
 use scsi::disk::{Disk, doubt_identity};
 use scsi::wire::capacity::ALLOCATION_LENGTH_16;
@@ -19,10 +18,7 @@ impl Lun {
         timeout: Duration,
         hosted: Option<Duration>,
     ) -> io::Result<Self> {
-        let paths = (0..=u16::MAX).map(PathId).zip(&mut disk.paths);
-        let devices =
-            paths.filter_map(|(id, path)| Some((id, path.name.clone(), path.device.take()?)));
-        let Some(paths) = LunPaths::new(devices, timeout) else {
+        let Some(paths) = LunPaths::take_from(disk, timeout) else {
             let why = format!("no path to {} supports direct block I/O", disk.name);
             return Err(io::Error::new(io::ErrorKind::Unsupported, why));
         };

@@ -9,7 +9,8 @@ use super::lock;
 use super::path::{LostWrite, LunPath};
 use crate::arbiter::LogPaths;
 use quorum_protocol::arbitration::{PathId, PathReport};
-use scsi::device::Device;
+use scsi::device::{Companion, Device};
+use scsi::disk::Disk;
 use scsi::procedures::transient::Tries;
 use std::collections::BTreeMap;
 use std::io;
@@ -53,6 +54,20 @@ impl LunPaths {
             paths.add(id, name, device);
         }
         (paths.count() > 0).then_some(paths)
+    }
+
+    /// Takes the devices out of `disk`. Returns `None` if it has none.
+    pub(crate) fn take_from(disk: &mut Disk, timeout: Duration) -> Option<Self> {
+        let paths = (0..=u16::MAX).map(PathId).zip(&mut disk.paths);
+        let devices =
+            paths.filter_map(|(id, path)| Some((id, path.name.clone(), path.device.take()?)));
+        Self::new(devices, timeout)
+    }
+
+    pub(crate) fn attach_companion(&self, with: &Companion) {
+        for path in self.all() {
+            path.attach_companion(Arc::clone(with));
+        }
     }
 
     pub(crate) fn add(&self, id: PathId, name: String, device: Box<dyn Device>) {
