@@ -14,6 +14,8 @@
 //! | `emulated` | `emu:FILE`, a [`logical_unit`] shared through a file | feature `emulated` |
 //! | [`disk`] | a disk opened by name: identity, paths and users | by feature |
 //! | [`procedures`] | registering and fencing over all paths of a disk | through the disk |
+//! | [`session`] | single commands on chosen paths, with their unit attentions | through the disk |
+//! | `trial` | the destructive tests of a disk's reservation rules | feature `linux` |
 //! | [`host`] | this host's lock files and mount table | by feature |
 //! | `iscsi` | the iSCSI protocol as values; initiator and target | by feature |
 //! | `tcp` | faster retransmission on disk sockets | by feature |
@@ -36,12 +38,15 @@ pub mod passwords;
 pub mod procedures;
 pub mod reservation;
 pub mod reservations;
+pub mod session;
 mod shared_disk;
 pub mod size;
 #[cfg(any(feature = "linux", feature = "initiator", feature = "target"))]
 pub mod tcp;
 #[cfg(feature = "iscsi")]
 pub mod text;
+#[cfg(feature = "linux")]
+pub mod trial;
 pub mod wire;
 
 pub use access::Access;

@@ -5,7 +5,7 @@
 //! * A disk is erased only if its log and all its keys belong to the temporary cluster.
 
 use super::{Args, MODE, NODE_COUNT, fail_if_interrupted};
-use qctl_toolkit::bench::leftovers::{LUN_RESET, Leftovers};
+use qctl_toolkit::bench::leftovers::Leftovers;
 use qctl_toolkit::bench::plan::refusals;
 use qctl_toolkit::bench::speed;
 use qctl_toolkit::bench::test_disk::TestDisk;
@@ -29,6 +29,7 @@ use quorum_host::process::children::{self, TOOL_TIMEOUT};
 use quorum_net::seat::Seat;
 use scsi::disk::AccessMethod;
 use scsi::procedures::fence::reset_unit;
+use scsi::reservation::Verb;
 use std::error::Error;
 use std::io;
 use std::process::Command;
@@ -72,7 +73,7 @@ pub(super) fn approve(
         name: "BENCH",
         steps: vec![Step {
             path: 0,
-            verb: LUN_RESET,
+            verb: Verb::LUN_RESET,
         }],
         expectation: Box::new(|_| Ok(())),
         spc2: true,
@@ -102,7 +103,7 @@ pub(super) fn approve(
         accept_no_barrier: false,
         holds_log: true,
     };
-    requirements.admit(open(disk.name(), context)?.disk, Depth::RegisterKey)?;
+    requirements.admit(open(disk.name(), context)?.opened.disk, Depth::RegisterKey)?;
     Ok(true)
 }
 
@@ -118,7 +119,7 @@ fn inspect_names(disk: &TestDisk, context: &Context) -> Result<Vec<String>, Fail
         if !found.is_empty() {
             return Ok(found);
         }
-        let opened = session.disk;
+        let opened = session.opened.disk;
         if opened.identity.wwid != disk.identity.wwid {
             return Err(Failure::usage(
                 format!("{} and {name} are different disks", disk.name()),
@@ -255,7 +256,7 @@ fn write_zeros(name: &str, context: &mut Context) -> Result<(), Box<dyn Error>> 
 
 /// Removes the reservation and all keys, provided that they are those of `cluster`.
 fn clear_keys(session: &mut Session, cluster: ClusterTag) -> Result<(), String> {
-    let state = session.read().map_err(|failure| failure.message)?.state;
+    let state = session.read().map_err(|error| error.to_string())?.state;
     for entry in &state.registrations {
         if KeyParts::decode(entry.key).is_none_or(|parts| parts.cluster != cluster) {
             return Err(format!(

@@ -3,13 +3,13 @@
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::disk::{opening, round_trip};
-use quorum_arbiter::disk::change_time;
 use quorum_arbiter::disk::disk_fit::{
     Fit, describe, describe_change, fastest_profile, round_trip_limit,
 };
 use quorum_core::arbitration::Mode;
 use quorum_core::times::Profile;
 use scsi::disk::Options;
+use scsi::procedures::change_time;
 
 /// Times reservation changes on a disk that has passed the admission test. Refuses it if they would
 /// time out, because no node could then take it. `command` selects the profile that follows it.

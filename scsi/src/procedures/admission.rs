@@ -13,7 +13,7 @@
 use super::sending::{is_path_failure, is_rejected_request, read_capabilities, read_state, send};
 use crate::disk::Path;
 use crate::reservation::{
-    Answer, Capabilities, Key, PersistentState, RegisterOptions, ReservationType, Support, Verb,
+    Answer, Capabilities, Key, PersistentState, ReservationType, Support, Verb,
 };
 use std::slice;
 use std::time::Duration;
@@ -275,15 +275,7 @@ impl PathTest {
         new: Option<Key>,
         aptpl: bool,
     ) -> Answer {
-        let options = RegisterOptions {
-            aptpl,
-            ..RegisterOptions::default()
-        };
-        let verb = Verb::Register {
-            existing,
-            new,
-            options,
-        };
+        let verb = Verb::register(existing, new, aptpl);
         send(slice::from_mut(path), 0, &verb, self.timeout)
     }
 

@@ -17,9 +17,7 @@
 
 use super::sending::{Route, is_rejected_request};
 use crate::disk::{Identity, Path};
-use crate::reservation::{
-    Answer, Key, PersistentState, ReservationType, ResetScope, Support, Verb,
-};
+use crate::reservation::{Answer, Key, PersistentState, ReservationType, Support, Verb};
 use std::time::Duration;
 
 /// Maximum number of changes for each path: RESERVE, both forms of PREEMPT, and one repetition.
@@ -158,9 +156,5 @@ pub fn is_lio(identity: &Identity) -> bool {
 }
 
 fn reset(route: &mut Route<'_>) -> Result<(), Answer> {
-    let verb = Verb::Reset {
-        scope: ResetScope::Lun,
-        escalate: false,
-    };
-    route.send_on_any(&verb, |_| true).map(drop)
+    route.send_on_any(&Verb::LUN_RESET, |_| true).map(drop)
 }

@@ -6,7 +6,7 @@
 use super::fence::{FenceError, Fenced, Fencing, reset_unit};
 use super::own::{self, Attribution};
 use super::sending::{
-    Permit, Route, is_path_failure, is_rejected_request, read_capabilities, send, send_if,
+    Route, is_path_failure, is_rejected_request, read_capabilities, send, send_if,
 };
 use super::write_probe::{SessionMatch, match_session};
 use crate::disk::Path;
@@ -15,6 +15,7 @@ use crate::reservation::{
     Support, Verb,
 };
 use crate::{DiskError, FenceOutcome};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A host's paths to one disk, and its key.
@@ -48,29 +49,49 @@ pub struct FailedPath {
     pub answer: Answer,
 }
 
-/// Sends each of `attempts` on `path`, until one meets no reservation conflict. A REGISTER
-/// conflicts unless it names the key that the path has, which many disks do not report.
+/// Registers each path of `plan` in turn, and yields those that fail, with their last attempt.
+/// Nothing is sent on the paths after the last failure that the caller takes.
 ///
-/// # Errors
-/// The last attempt, if none has succeeded.
-pub fn register_path(
-    path: &mut Path,
-    is_only_path: bool,
-    attempts: &[Verb],
-    timeout: Duration,
-    permit: Permit<'_>,
-) -> Result<(), Box<FailedPath>> {
-    for (tried, verb) in (1..).zip(attempts) {
-        let answer = send_if(path, is_only_path, verb, timeout, permit);
-        if matches!(answer, Answer::Done(_)) {
-            break;
+/// A path's attempts are sent until one meets no reservation conflict. A REGISTER conflicts unless
+/// it names the key that the path has, which many disks do not report.
+pub fn register_paths<P, A: IntoIterator<Item = Verb>>(
+    plan: impl IntoIterator<Item = (P, A)>,
+    mut send: impl FnMut(&mut P, &Verb) -> Answer,
+) -> impl Iterator<Item = (P, Verb, Answer)> {
+    plan.into_iter().filter_map(move |(mut path, attempts)| {
+        let mut conflict = None;
+        for verb in attempts {
+            let answer = send(&mut path, &verb);
+            if matches!(answer, Answer::Done(_)) {
+                return None;
+            }
+            if !matches!(answer, Answer::Conflict { .. }) {
+                return Some((path, verb, answer));
+            }
+            conflict = Some((verb, answer));
         }
-        if !matches!(answer, Answer::Conflict { .. }) || tried == attempts.len() {
-            let (path, verb) = (path.name.clone(), verb.clone());
-            return Err(Box::new(FailedPath { path, verb, answer }));
-        }
-    }
-    Ok(())
+        conflict.map(|(verb, answer)| (path, verb, answer))
+    })
+}
+
+/// Returns the attempt that follows a conflict of `verb` if the path may have the new key already,
+/// as when the paths of a host share one registration. It replaces that key with itself, which
+/// succeeds only on such a path, and sets APTPL.
+#[must_use]
+pub fn confirmation(verb: &Verb) -> Option<Verb> {
+    let Verb::Register {
+        existing,
+        new: new @ Some(_),
+        options,
+    } = verb
+    else {
+        return None;
+    };
+    (existing != new && options.also.is_empty()).then(|| Verb::Register {
+        existing: *new,
+        new: *new,
+        options: options.clone(),
+    })
 }
 
 impl Host<'_> {
@@ -89,10 +110,10 @@ impl Host<'_> {
         if !may_have_aptpl && !accepts_no_aptpl {
             return Err(DiskError::NoAptpl);
         }
-        let registered = self.register_paths(existing, &can, may_have_aptpl);
+        let registered = self.register_missing(existing, &can, may_have_aptpl);
         let may_reject_aptpl = may_have_aptpl && registered.as_ref().is_err_and(rejects_register);
         if may_reject_aptpl && accepts_no_aptpl {
-            return self.register_paths(existing, &can, false);
+            return self.register_missing(existing, &can, false);
         }
         if may_reject_aptpl && can.aptpl_capable == Support::Unknown {
             return Err(DiskError::NoAptpl);
@@ -108,7 +129,7 @@ impl Host<'_> {
         Ok(failed)
     }
 
-    fn register_paths(
+    fn register_missing(
         &mut self,
         existing: ExistingKey,
         can: &Capabilities,
@@ -117,7 +138,7 @@ impl Host<'_> {
         let state = self.state()?;
         let is_active = can.aptpl_active == Support::Yes;
         let switches_on = enable_aptpl && !is_active && can.aptpl_capable == Support::Yes;
-        let mut todo = Vec::new();
+        let mut todo = BTreeMap::new();
         for (index, path) in self.paths.iter().enumerate() {
             let entries = self.registrations_of(&state, index);
             let certain = entries
@@ -132,20 +153,21 @@ impl Host<'_> {
             }
             let mut options = options_keeping(can, &entries);
             options.aptpl |= enable_aptpl;
-            todo.push((index, self.attempts(&state, &entries, existing, &options)));
+            todo.insert(index, self.attempts(&state, &entries, existing, &options));
         }
+        let (count, timeout) = (self.paths.len(), self.timeout);
+        let plan = self.paths.iter_mut().enumerate();
+        let plan = plan.filter_map(|(index, path)| Some((path, todo.remove(&index)?)));
+        let send = |path: &mut &mut Path, verb: &Verb| {
+            send_if(path, count == 1, verb, timeout, &|| Ok(()))
+        };
         let mut failed = Vec::new();
-        let is_only_path = self.paths.len() == 1;
-        for (index, attempts) in todo {
-            let path = &mut self.paths[index];
-            let Err(one) = register_path(path, is_only_path, &attempts, self.timeout, &|| Ok(()))
-            else {
-                continue;
-            };
-            if !is_path_failure(&one.answer) || failed.len() + 1 == self.paths.len() {
-                return Err(DiskError::command(one.verb, one.answer));
+        for (path, verb, answer) in register_paths(plan, send) {
+            if !is_path_failure(&answer) || failed.len() + 1 == count {
+                return Err(DiskError::command(verb, answer));
             }
-            failed.push(*one);
+            let path = path.name.clone();
+            failed.push(FailedPath { path, verb, answer });
         }
         Ok(failed)
     }

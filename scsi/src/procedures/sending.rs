@@ -56,7 +56,7 @@ pub fn send(paths: &mut [Path], index: usize, verb: &Verb, timeout: Duration) ->
 pub type Permit<'a> = &'a dyn Fn() -> Result<(), Unsent>;
 
 /// Like [`send`], but only for as long as `permit` agrees.
-pub(super) fn send_if(
+pub fn send_if(
     path: &mut Path,
     is_only_path: bool,
     verb: &Verb,

@@ -43,6 +43,25 @@ impl Attention {
         Self { asc, ascq }
     }
 
+    /// Describes the event that a unit attention reports.
+    #[must_use]
+    pub const fn describe(self) -> &'static str {
+        match self.kind() {
+            AttentionKind::PowerOn => "power on or reset: all volatile state was lost",
+            AttentionKind::Reset => "reset: any SPC-2 reservation was released",
+            AttentionKind::NexusLoss => "this path was lost and has been restored",
+            AttentionKind::ReservationsPreempted => {
+                "another initiator cleared all reservations and registrations"
+            }
+            AttentionKind::ReservationsReleased => "the holder released its reservation",
+            AttentionKind::RegistrationsPreempted => {
+                "this path's registration was removed by another initiator"
+            }
+            AttentionKind::CommandsCleared => "another initiator aborted this path's commands",
+            AttentionKind::Other => "something changed",
+        }
+    }
+
     /// Classifies the attention for an arbiter.
     #[must_use]
     pub const fn kind(self) -> AttentionKind {

@@ -37,6 +37,12 @@ impl Key {
     }
 }
 
+/// Formats keys as a comma-separated list.
+#[must_use]
+pub fn format_key_list(keys: &[Key]) -> String {
+    Vec::from_iter(keys.iter().map(Key::to_string)).join(", ")
+}
+
 /// Formats the key as users type and read it: `0x`, then hexadecimal digits without leading zeros.
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -11,13 +11,14 @@ mod capabilities;
 mod key;
 mod kind;
 mod nexus;
+mod outcome_text;
 mod state;
 mod verb;
 
 pub use answer::{Answer, Exchange, Refusal, Reply, Uncertainty, Unsent};
 pub use attention::{Attention, AttentionKind};
 pub use capabilities::{Capabilities, ResetSupport, Support, TypeMask};
-pub use key::{Key, ParseKeyError};
+pub use key::{Key, ParseKeyError, format_key_list};
 pub use kind::ReservationType;
 pub use nexus::{HostId, NexusId};
 pub use state::{PersistentState, Registration, Reservation};

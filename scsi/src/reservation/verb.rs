@@ -130,6 +130,26 @@ pub enum Verb {
 }
 
 impl Verb {
+    /// The reset that a takeover sends.
+    pub const LUN_RESET: Self = Self::Reset {
+        scope: ResetScope::Lun,
+        escalate: false,
+    };
+
+    /// Builds a REGISTER with no option other than APTPL.
+    #[must_use]
+    pub fn register(existing: Option<Key>, new: Option<Key>, aptpl: bool) -> Self {
+        let options = RegisterOptions {
+            aptpl,
+            ..RegisterOptions::default()
+        };
+        Self::Register {
+            existing,
+            new,
+            options,
+        }
+    }
+
     /// Returns whether the operation leaves the disk unchanged, apart from consuming attentions.
     #[must_use]
     pub const fn is_read(&self) -> bool {

@@ -156,7 +156,7 @@ fn from_arbitration_event(event: &Event, at: Instant, cluster: ClusterTag) -> Wh
         Event::Attention { path, attention } => What::Attention {
             path: path.0,
             attention: format_attention_codes(*attention),
-            words: crate::common::words::describe_attention(*attention).to_owned(),
+            words: attention.describe().to_owned(),
         },
         Event::Exposed { at_most } => What::Exposed {
             at_most_ms: ms(*at_most),

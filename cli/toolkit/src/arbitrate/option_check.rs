@@ -29,7 +29,10 @@ pub(super) fn run(args: &Args, context: &Context) -> Result<Exit, Failure> {
 }
 
 fn has_persistent_reservations(session: &mut Session) -> Result<bool, Failure> {
-    let Err(failure) = session.perform_read(&Verb::ReadState) else {
+    let Err(failure) = session
+        .perform_read(&Verb::ReadState)
+        .map_err(Failure::from)
+    else {
         return Ok(true);
     };
     // Only a SCSI-2 reservation conflicts with this read.

@@ -4,21 +4,15 @@ use super::node::ContenderOptions;
 use super::test_disk::CLUSTER;
 use crate::common::exit::{Exit, Failure};
 use crate::disk::aptpl::Aptpl;
-use crate::disk::check::keys;
 use crate::disk::session::Session;
-use crate::disk::temporary_key::is_temporary;
 use quorum_protocol::arbitration::{ClusterTag, KeyParts};
 use quorum_protocol::times::Profile;
-use scsi::reservation::{Key, ResetScope, Verb};
+use scsi::procedures::temporary_key::is_temporary;
+use scsi::reservation::{Key, Verb};
+use scsi::session::keys;
 
 /// After a lost connection, the other host can change the keys between a read and their removal.
 const ATTEMPTS: usize = 3;
-
-/// The reset that contenders send.
-pub const LUN_RESET: Verb = Verb::Reset {
-    scope: ResetScope::Lun,
-    escalate: false,
-};
 
 /// What a benchmark's contenders can leave on the disk.
 #[derive(Clone, Copy)]
@@ -44,7 +38,7 @@ impl Leftovers {
     /// Removes them. The keys of other programs and clusters stay.
     pub fn remove(self, session: &mut Session) -> Result<(), Failure> {
         let Self::Keys(tag) = self else {
-            return keys::send(session, 0, LUN_RESET);
+            return Ok(session.send(0, &Verb::LUN_RESET)?);
         };
         let is_ours = |key| KeyParts::decode(key).is_some_and(|parts| parts.cluster == tag);
         let mut result = remove_keys(session, &is_ours);

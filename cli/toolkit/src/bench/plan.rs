@@ -1,7 +1,6 @@
 //! The plan of a benchmark with contenders: what it changes, and why a disk is refused.
 
 use super::Contended;
-use super::leftovers::LUN_RESET;
 use super::peer::Peer;
 use super::test_disk::TestDisk;
 use crate::common::exit::Failure;
@@ -15,6 +14,7 @@ use quorum_host::in_use::describe_claimant;
 use quorum_protocol::arbitration::Mode;
 use scsi::disk::Disk;
 use scsi::linux::{Roots, claimable_nodes};
+use scsi::reservation::Verb;
 use std::path::Path;
 
 /// How many times to check whether a block device is claimed, because udev claims it briefly.
@@ -53,7 +53,7 @@ pub(super) fn build(
         name: "BENCH",
         steps: vec![Step {
             path: 0,
-            verb: LUN_RESET,
+            verb: Verb::LUN_RESET,
         }],
         expectation: Box::new(|_| Ok(())),
         spc2: true,

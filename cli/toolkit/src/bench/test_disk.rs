@@ -102,7 +102,7 @@ impl TestDisk {
         let session = self.inspect(self.name())?;
         options
             .requirements()
-            .admit(session.disk, Depth::RegisterKey)?;
+            .admit(session.opened.disk, Depth::RegisterKey)?;
         self.leftovers = Some(Leftovers::of(options)?);
         Ok(())
     }

@@ -11,7 +11,9 @@ use super::exit::{Exit, Failure};
 use super::words::quoted;
 pub use quorum_arbiter::text::units::{parse_duration, parse_size};
 use quorum_protocol::arbitration::{KeyParts, Mode};
-use scsi::reservation::{Key, ParseKeyError, PersistentState, Registration, ReservationType};
+use scsi::reservation::{
+    Key, ParseKeyError, PersistentState, Registration, ReservationType, format_key_list,
+};
 use scsi::wire::transport_id::TransportId;
 use std::str::FromStr;
 use std::time::Duration;
@@ -124,14 +126,6 @@ fn require_single_key<'a>(
             format!("specify one of them by value: {}", format_key_list(several)),
         )),
     }
-}
-
-/// Formats keys as a comma-separated list.
-pub(crate) fn format_key_list(keys: &[Key]) -> String {
-    keys.iter()
-        .map(Key::to_string)
-        .collect::<Vec<_>>()
-        .join(", ")
 }
 
 /// Parses a protocol name.

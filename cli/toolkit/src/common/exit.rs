@@ -6,7 +6,8 @@ use super::report::Report;
 use super::words::quoted;
 use schemars::JsonSchema;
 use scsi::disk::OpenError;
-use scsi::reservation::{Answer, Refusal, Reservation, Uncertainty, Unsent, Verb};
+use scsi::reservation::{Answer, Refusal, Uncertainty, Unsent, Verb};
+use scsi::session::CommandError;
 use scsi::wire::sense::Sense;
 use scsi::wire::status::Status;
 use serde::{Deserialize, Serialize};
@@ -154,158 +155,77 @@ impl Failure {
     ///
     /// `disk` is the name that the user gave, and is used in the next step.
     pub(crate) fn from_answer(verb: &Verb, answer: &Answer, disk: &str) -> Option<Self> {
-        let name = verb.name();
-        Some(match answer {
+        let disk = quoted(disk);
+        let show = |what| format!("qctl disk show {disk}   ({what})");
+        let trace = || format!("qctl --trace disk show {disk}   (every command and its answer)");
+        let (exit, next) = match answer {
             Answer::Done(_) => return None,
-            Answer::Conflict { holder } => Self::new(
-                Exit::Conflict,
-                format!(
-                    "{name}: reservation conflict{}",
-                    describe_holder(holder.as_ref())
-                ),
-                format!(
-                    "qctl disk show {}   (who holds it, who is registered)",
-                    quoted(disk)
-                ),
-            ),
-            Answer::Attention(attention) => Self::new(
+            Answer::Conflict { .. } => (Exit::Conflict, show("who holds it, who is registered")),
+            Answer::Attention(_) => (
                 Exit::Attention,
                 format!(
-                    "{name} was not performed: a unit attention was pending \
-                     ({:02X}/{:02X}, {})",
-                    attention.asc,
-                    attention.ascq,
-                    super::words::describe_attention(*attention)
-                ),
-                format!(
-                    "the unit attention is now cleared; check what changed with `qctl disk show {}`, \
-                     then try again",
-                    quoted(disk)
+                    "the unit attention is now cleared; check what changed with \
+                     `qctl disk show {disk}`, then try again"
                 ),
             ),
-            Answer::Refused(refusal) => Self::from_refusal(name, refusal, disk),
-            Answer::Unsupported => Self::new(
-                Exit::Unsupported,
-                format!("{name} is not supported by this disk or access method"),
-                format!(
-                    "qctl disk pr capabilities {}   (shows what the disk supports)",
-                    quoted(disk)
-                ),
-            ),
-            Answer::OutcomeUnknown(why) => Self::from_uncertainty(verb, why, disk),
-            Answer::NotSent(why) => Self::from_unsent(name, why, disk),
-        })
-    }
-
-    fn from_refusal(name: &str, refusal: &Refusal, disk: &str) -> Self {
-        let show = format!(
-            "qctl --trace disk show {}   (every command and its answer)",
-            quoted(disk)
-        );
-        match refusal {
-            Refusal::Sense(sense) => Self::new(
-                exit_for_sense(sense),
-                format!("{name} was refused: {sense}"),
-                show,
-            ),
-            Refusal::Status(code) => {
-                let status = Status(*code);
-                let exit = match status {
+            Answer::Refused(Refusal::Sense(sense)) => (exit_for_sense(sense), trace()),
+            Answer::Refused(Refusal::Status(code)) => {
+                let exit = match Status(*code) {
                     Status::TASK_ABORTED => Exit::Aborted,
                     _ => Exit::NotReady,
                 };
-                Self::new(
-                    exit,
-                    format!("{name} failed with {status}"),
-                    "try again later",
-                )
+                (exit, "try again later".to_owned())
             }
-            Refusal::Nvme(status) => Self::new(
-                exit_for_nvme_status(*status),
-                format!("{name} was refused with NVMe status {status:#05x}"),
-                show,
-            ),
-            Refusal::Function(why) => Self::new(
+            Answer::Refused(Refusal::Nvme(status)) => (exit_for_nvme_status(*status), trace()),
+            Answer::Refused(Refusal::Function(_)) => (
                 Exit::IllegalRequest,
-                format!("{name} was refused by the target: {why}"),
-                "check this initiator's permissions on the target; a logical unit reset may be allowed \
-                 even if a target reset is not",
+                "check this initiator's permissions on the target; a logical unit reset may be \
+                 allowed even if a target reset is not"
+                    .to_owned(),
             ),
-            Refusal::Malformed(why) => Self::new(
+            Answer::Refused(Refusal::Malformed(_)) => (Exit::Transport, trace()),
+            Answer::Unsupported => (
+                Exit::Unsupported,
+                format!("qctl disk pr capabilities {disk}   (shows what the disk supports)"),
+            ),
+            Answer::OutcomeUnknown(why) => {
+                let exit = match why {
+                    Uncertainty::TimedOut => Exit::TimedOut,
+                    Uncertainty::Transport(_) if verb.is_read() => Exit::Transport,
+                    Uncertainty::Transport(_) => Exit::Unknown,
+                };
+                if !verb.is_read() {
+                    let next = show("shows the current state");
+                    return Some(
+                        Self::new(exit, answer.describe(verb), next).outcome(Outcome::Unknown),
+                    );
+                }
+                let next = "check the path (dmesg, `qctl disk list`), or increase --timeout";
+                (exit, next.to_owned())
+            }
+            Answer::NotSent(Unsent::NotPermitted(_)) => (
+                Exit::CannotOpen,
+                "run the command as root, or with the required capability; `qctl disk list` shows \
+                 which capabilities are missing"
+                    .to_owned(),
+            ),
+            Answer::NotSent(Unsent::NoPath(_)) => (
                 Exit::Transport,
-                format!("{name} returned an invalid reply: {why}"),
-                show,
+                "`qctl disk list` shows the available paths".to_owned(),
             ),
-        }
-    }
-
-    fn from_uncertainty(verb: &Verb, why: &Uncertainty, disk: &str) -> Self {
-        let name = verb.name();
-        let changes = !verb.is_read();
-        let (exit, message) = match why {
-            Uncertainty::TimedOut => (Exit::TimedOut, format!("{name} timed out")),
-            Uncertainty::Transport(why) if changes => (
-                Exit::Unknown,
-                format!("{name} failed with a transport error: {why}"),
-            ),
-            Uncertainty::Transport(why) => (
-                Exit::Transport,
-                format!("{name} failed with a transport error: {why}"),
+            Answer::NotSent(Unsent::Busy) => (
+                Exit::NotReady,
+                format!("wait for the pending command to finish, then run `qctl disk show {disk}`"),
             ),
         };
-        if changes {
-            Self::new(
-                exit,
-                message,
-                format!(
-                    "qctl disk show {}   (shows the current state)",
-                    quoted(disk)
-                ),
-            )
-            .outcome(Outcome::Unknown)
-        } else {
-            Self::new(
-                exit,
-                message,
-                "check the path (dmesg, `qctl disk list`), or increase --timeout",
-            )
-        }
-    }
-
-    fn from_unsent(name: &str, why: &Unsent, disk: &str) -> Self {
-        match why {
-            Unsent::NotPermitted(_) => Self::new(
-                Exit::CannotOpen,
-                format!("{name} was not sent: {why}"),
-                "run the command as root, or with the required capability; `qctl disk list` shows which capabilities are missing",
-            ),
-            Unsent::NoPath(_) => Self::new(
-                Exit::Transport,
-                format!("{name} was not sent: {why}"),
-                "`qctl disk list` shows the available paths",
-            ),
-            Unsent::Busy => Self::new(
-                Exit::NotReady,
-                format!("{name} was not sent: {why}"),
-                format!(
-                    "wait for the pending command to finish, then run `qctl disk show {}`",
-                    quoted(disk)
-                ),
-            ),
-        }
+        Some(Self::new(exit, answer.describe(verb), next))
     }
 }
 
-fn describe_holder(holder: Option<&Reservation>) -> String {
-    match holder {
-        None => String::new(),
-        Some(Reservation { key: None, kind }) => {
-            format!(" with a {} reservation", kind.full_name())
-        }
-        Some(Reservation {
-            key: Some(key),
-            kind,
-        }) => format!(" with the {} reservation of {key}", kind.full_name()),
+impl From<CommandError> for Failure {
+    fn from(error: CommandError) -> Self {
+        let failure = Self::from_answer(&error.verb, &error.answer, &error.disk);
+        failure.expect("an error never has a successful answer")
     }
 }
 

@@ -1,7 +1,7 @@
 //! Human-readable descriptions of SCSI codes and commands.
 
 use quorum_protocol::arbitration::{KeyParts, StopMark};
-use scsi::reservation::{Attention, AttentionKind, Key, RegisterOptions, Verb};
+use scsi::reservation::{Key, RegisterOptions, Verb};
 use std::borrow::Cow;
 use std::fmt::Display;
 
@@ -11,24 +11,6 @@ pub fn quoted(name: impl Display) -> String {
     let name = name.to_string();
     // Quoting fails only on a NUL byte, and such a name cannot be opened anyway.
     shlex::try_quote(&name).map_or_else(|_| name.clone(), Cow::into_owned)
-}
-
-/// Describes the event that a unit attention reports.
-pub(crate) const fn describe_attention(attention: Attention) -> &'static str {
-    match attention.kind() {
-        AttentionKind::PowerOn => "power on or reset: all volatile state was lost",
-        AttentionKind::Reset => "reset: any SPC-2 reservation was released",
-        AttentionKind::NexusLoss => "this path was lost and has been restored",
-        AttentionKind::ReservationsPreempted => {
-            "another initiator cleared all reservations and registrations"
-        }
-        AttentionKind::ReservationsReleased => "the holder released its reservation",
-        AttentionKind::RegistrationsPreempted => {
-            "this path's registration was removed by another initiator"
-        }
-        AttentionKind::CommandsCleared => "another initiator aborted this path's commands",
-        AttentionKind::Other => "something changed",
-    }
 }
 
 /// Describes the key's owner, if the key has the format that arbiters register.

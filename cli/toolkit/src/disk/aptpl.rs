@@ -4,12 +4,12 @@
 //! for all hosts, even a REGISTER that unregisters (SPC-4 5.13.5). To leave the setting unchanged,
 //! a command must therefore send its current value.
 
-use super::session::Session;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
 use scsi::disk::AccessMethod;
 use scsi::procedures::admission::Defect;
 use scsi::reservation::{Capabilities, Support};
+use scsi::session::DiskSession;
 
 /// The options of a command that sends REGISTER.
 #[derive(clap::Args, Clone, Copy, Debug, Default)]
@@ -37,7 +37,7 @@ impl AptplArgs {
     /// Like [`Self::resolve`], but switches APTPL on by default, and refuses a disk that lacks it.
     pub(crate) fn resolve_for_new_key(
         self,
-        session: &mut Session,
+        session: &mut DiskSession,
         accepts_no_aptpl: bool,
     ) -> Result<Aptpl, Failure> {
         let resolved = self.resolve(session)?;
@@ -55,8 +55,8 @@ impl AptplArgs {
 
     /// Reads the disk's state and chooses the value of the APTPL bit. Fails if the user's request
     /// cannot be met.
-    pub(crate) fn resolve(self, session: &mut Session) -> Result<Aptpl, Failure> {
-        let can = match session.capabilities() {
+    pub(crate) fn resolve(self, session: &mut DiskSession) -> Result<Aptpl, Failure> {
+        let can = match session.capabilities().map_err(Failure::from) {
             Ok((can, _)) => can,
             // A disk may accept registrations without reporting its capabilities.
             Err(failure) if matches!(failure.exit, Exit::Unsupported | Exit::IllegalRequest) => {
@@ -84,7 +84,7 @@ impl AptplArgs {
 
 impl Aptpl {
     /// Returns the setting that leaves the disk's APTPL state unchanged.
-    pub(crate) fn preserving_current(session: &mut Session) -> Result<Self, Failure> {
+    pub(crate) fn preserving_current(session: &mut DiskSession) -> Result<Self, Failure> {
         AptplArgs::default().resolve(session)
     }
 
@@ -99,7 +99,7 @@ impl Aptpl {
     }
 
     /// Returns a note for the operator about how this APTPL setting affects other hosts.
-    pub(crate) fn note_on_other_hosts(&self, session: &Session) -> Option<String> {
+    pub(crate) fn note_on_other_hosts(&self, session: &DiskSession) -> Option<String> {
         let text = match (self.requested, self.capabilities.aptpl_active) {
             (Some(false), Support::Yes) => {
                 "APTPL is switched off for all hosts: a power loss of the target now removes every \
@@ -116,7 +116,7 @@ impl Aptpl {
     }
 
     /// Verifies that APTPL is off, if the user asked for that. Some targets force it on.
-    pub(crate) fn verify_off(&self, session: &mut Session) -> Result<(), Failure> {
+    pub(crate) fn verify_off(&self, session: &mut DiskSession) -> Result<(), Failure> {
         if self.requested == Some(false) && Self::preserving_current(session)?.bit {
             let what = "APTPL is still active";
             return Err(super::change::read_back_mismatch(what, session.name()));
@@ -138,7 +138,7 @@ pub(crate) fn missing_error(disk: &str, consent: &str) -> Failure {
 }
 
 /// Returns the error for an option that this disk does not support.
-pub(crate) fn unsupported_option_error(session: &Session, option: &str, why: &str) -> Failure {
+pub(crate) fn unsupported_option_error(session: &DiskSession, option: &str, why: &str) -> Failure {
     let disk = session.name();
     Failure::new(
         Exit::Unsupported,

@@ -3,8 +3,8 @@
 //! The disk refuses READ CAPACITY while another nexus holds an SPC-2 reservation. The size then
 //! stays unknown, which is not an error.
 
-use super::session::Session;
 use scsi::device::{Data, Device};
+use scsi::session::DiskSession;
 use scsi::wire::capacity::{ALLOCATION_LENGTH_16, Capacity10, Capacity16};
 use scsi::wire::cdb::Command;
 use scsi::wire::status::Status;
@@ -14,7 +14,7 @@ use std::time::Duration;
 const ATTEMPTS: usize = 2;
 
 /// Fills in the disk's size, if it is unknown, from the first path that reports it.
-pub(crate) fn fill_in_size(session: &mut Session) {
+pub(crate) fn fill_in_size(session: &mut DiskSession) {
     let timeout = session.timeout();
     let identity = &mut session.disk.identity;
     if identity.block_count.is_some() {

@@ -12,7 +12,7 @@ use super::audit;
 use super::condition::Condition;
 use super::diff;
 use super::json;
-use super::session::{DiskInfo, PathAttention, Reading, Session};
+use super::session::{DiskInfo, Session};
 use super::view;
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure, Outcome};
@@ -20,7 +20,8 @@ use crate::common::interrupt::Interrupts;
 use crate::common::output::{HEADING_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE};
 use crate::common::words::{self, quoted};
 use schemars::JsonSchema;
-use scsi::reservation::{Support, Verb};
+use scsi::reservation::{Answer, Support, Verb};
+use scsi::session::{PathAttention, Reading};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};
@@ -115,22 +116,25 @@ pub(crate) struct Sender<'a> {
 impl Sender<'_> {
     /// Sends one command, once.
     pub(crate) fn send(&mut self, step: &Step) -> Result<(), Failure> {
-        let session = &mut *self.session;
-        // An earlier command of this change may have raised a unit attention on this path. The disk
-        // would then report the attention instead of performing this command.
+        let answer = self.perform(step.path, &step.verb);
+        Ok(self.session.check(&step.verb, answer).map(drop)?)
+    }
+
+    /// Like [`Self::send`], but returns the disk's answer.
+    pub(crate) fn perform(&mut self, path: usize, verb: &Verb) -> Answer {
+        // An earlier command of this change may have raised a unit attention on this path.
         if self.commands.iter().any(|command| command.performed) {
-            let drained = session.perform(step.path, &Verb::TestUnitReady);
-            session.collect_attentions(step.path, &drained, &mut self.attentions);
+            let _only_drains = self.session.drain_attentions(path, &mut self.attentions);
         }
-        let exchange = session.perform(step.path, &step.verb);
-        session.collect_attentions(step.path, &exchange, &mut self.attentions);
-        let failure = Failure::from_answer(&step.verb, &exchange.answer, session.name());
+        let answer = self
+            .session
+            .perform_collecting(path, verb, &mut self.attentions);
         self.commands.push(Command {
-            path: session.disk.paths[step.path].name.clone(),
-            description: words::describe_verb(&step.verb),
-            performed: failure.is_none(),
+            path: self.session.disk.paths[path].name.clone(),
+            description: words::describe_verb(verb),
+            performed: matches!(answer, Answer::Done(_)),
         });
-        failure.map_or(Ok(()), Err)
+        answer
     }
 
     /// Reads the state between two commands.
@@ -256,7 +260,7 @@ fn aptpl_failure(session: &mut Session, change: &Change, after: &Condition) -> O
     if is_empty || !change.steps.iter().any(|step| asks(&step.verb)) {
         return None;
     }
-    let why = match session.capabilities() {
+    let why = match session.capabilities().map_err(Failure::from) {
         Ok((can, _)) if can.aptpl_active == Support::No => {
             "APTPL is not active (PTPL_A is 0): reservations are lost if the target loses power"
                 .to_owned()

@@ -3,10 +3,10 @@
 //! never guessed.
 
 use super::json;
-use super::session::{PathAttention, Reading, Session};
+use super::session::Session;
 use super::view;
-use crate::common::exit::Failure;
 use scsi::reservation::{Answer, Verb};
+use scsi::session::{PathAttention, Reading};
 use serde_json::{Value, json};
 use std::io::{self, Write};
 
@@ -47,8 +47,8 @@ impl Condition {
     pub fn read(session: &mut Session) -> Self {
         match session.read() {
             Ok(reading) => Self::of_reading(reading),
-            Err(failure) => Self {
-                persistent: Err(failure.message),
+            Err(error) => Self {
+                persistent: Err(error.to_string()),
                 admission: None,
                 attentions: Vec::new(),
             },
@@ -122,21 +122,15 @@ pub(crate) fn probe_admission(
     session: &mut Session,
     path: usize,
 ) -> (Admission, Vec<PathAttention>) {
-    let verb = Verb::TestUnitReady;
-    let exchange = session.perform(path, &verb);
     let mut attentions = Vec::new();
-    session.collect_attentions(path, &exchange, &mut attentions);
-    let admission = match &exchange.answer {
+    let admission = match session.drain_attentions(path, &mut attentions) {
         Answer::Done(_) => Admission::Admitted,
         Answer::Conflict { .. } => Admission::ShutOut,
         answer @ (Answer::Attention(_)
         | Answer::Refused(_)
         | Answer::Unsupported
         | Answer::OutcomeUnknown(_)
-        | Answer::NotSent(_)) => Admission::Unclear(
-            Failure::from_answer(&verb, answer, session.name())
-                .map_or_else(String::new, |failure| failure.message),
-        ),
+        | Answer::NotSent(_)) => Admission::Unclear(answer.describe(&Verb::TestUnitReady)),
     };
     (admission, attentions)
 }

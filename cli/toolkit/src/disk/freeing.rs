@@ -3,12 +3,13 @@
 use super::holder_times::HolderTimes;
 use super::pr;
 use super::recorded::LogProbe;
-use super::session::{Reading, Session};
+use super::session::Session;
 use crate::common::words::quoted;
 use qlog::Root;
 use quorum_protocol::arbitration::{KeyParts, StopMark};
 use schemars::JsonSchema;
 use scsi::reservation::Key;
+use scsi::session::Reading;
 use serde::Serialize;
 use std::io::{self, Write};
 

@@ -315,7 +315,7 @@ fn wait_for_next_owner(owner: &Presence, end: Duration, context: &Context) -> Re
     };
     let mut why = "no node has taken it".to_owned();
     while clock::since_boot() < end {
-        match Session::open_to_inspect(&disk, context).and_then(|mut session| session.read()) {
+        match Session::open_to_inspect(&disk, context).and_then(|mut session| Ok(session.read()?)) {
             Ok(reading) => {
                 let holder = reading.state.reservation.and_then(|held| held.key);
                 let holder = holder.filter(|key| StopMark::decode(*key).is_none());

@@ -1,13 +1,14 @@
 //! The JSON types that several `qctl disk` documents share.
 
 use super::condition::{self, Condition};
-use super::session::{DiskInfo, PathAttention, Reading};
+use super::session::DiskInfo;
 use crate::common::words;
 use quorum_arbiter::disk::classify::KeyFormat;
 use schemars::JsonSchema;
 use scsi::disk::{Usage, UsageKind};
 use scsi::procedures::own::Attribution;
 use scsi::reservation::{self, AttentionKind, NexusId, ReservationType};
+use scsi::session::{PathAttention, Reading};
 use serde::Serialize;
 
 /// Converts each item to its JSON type.

@@ -5,7 +5,7 @@
 //! * [`condition`], [`diff`], [`view`], [`json`]: a disk's state and its changes, as text and JSON.
 //! * [`recorded`], [`contents`]: the log and the other formats on the disk.
 //! * [`guard`], [`plan`], [`change`]: safety guards, confirmation, and executing a change.
-//! * [`aptpl`], [`temporary_key`]: the APTPL bit of a REGISTER; keys that last for one command.
+//! * [`aptpl`]: the APTPL bit of a REGISTER.
 //! * [`admission`], [`exclusion`]: the tests that a quorum disk must pass.
 //! * [`round_trip`]: how long the disk takes for a command.
 //! * [`parallel`]: runs a job on many disks at once.
@@ -43,7 +43,6 @@ pub mod session;
 pub(crate) mod show;
 pub(crate) mod status;
 pub(crate) mod superblock;
-pub(crate) mod temporary_key;
 pub(crate) mod times;
 pub(crate) mod view;
 pub(crate) mod watch;

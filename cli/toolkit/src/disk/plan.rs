@@ -7,13 +7,14 @@
 
 use super::change::Change;
 use super::condition::Condition;
-use super::session::{DiskInfo, PathAttention, Session};
+use super::session::{DiskInfo, Session};
 use super::{json, list, view};
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::{ERROR_STYLE, HEADING_STYLE, Report, WARNING_STYLE};
 use crate::common::{Context, words};
 use schemars::JsonSchema;
 use scsi::disk::has_typed_prefix;
+use scsi::session::PathAttention;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};

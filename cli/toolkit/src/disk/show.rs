@@ -41,7 +41,7 @@ impl Args {
         let (capabilities, mut attentions) = match session.capabilities() {
             Ok((capabilities, attentions)) => (Some(capabilities), attentions),
             Err(why) => {
-                keep_first_failure(&mut failure, why);
+                keep_first_failure(&mut failure, why.into());
                 (None, Vec::new())
             }
         };
@@ -50,8 +50,8 @@ impl Args {
         attentions.extend(drained);
         let persistent = session.read();
         let persistent = persistent.map_err(|why| {
-            let text = why.message.clone();
-            keep_first_failure(&mut failure, why);
+            let text = why.to_string();
+            keep_first_failure(&mut failure, why.into());
             text
         });
         if let Ok(reading) = &persistent {

@@ -1,13 +1,13 @@
 //! Formats a disk and its reservation state as text, consistently for all subcommands.
 
-use super::session::{DiskInfo, PathAttention, Reading};
+use super::session::DiskInfo;
 use crate::common::output::{DETAIL_STYLE, HEADING_STYLE, WARNING_STYLE};
-use crate::common::words;
 use bytesize::ByteSize;
 use quorum_arbiter::disk::classify::KeyFormat;
 use scsi::disk::Identity;
 use scsi::procedures::own::Attribution;
 use scsi::reservation::{NexusId, Registration, Reservation};
+use scsi::session::{PathAttention, Reading};
 use std::io::{self, Write};
 
 /// Writes the disk's name and identity as a heading.
@@ -125,7 +125,7 @@ pub(crate) fn write_attentions(page: &mut dyn Write, observed: &[PathAttention])
             "attention   {:02X}/{:02X} on {path}: {}",
             attention.asc,
             attention.ascq,
-            words::describe_attention(*attention)
+            attention.describe()
         )?;
     }
     Ok(())

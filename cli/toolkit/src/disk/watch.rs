@@ -5,16 +5,17 @@
 //! an event and does not stop the watch.
 
 use super::diff::{self, Difference};
-use super::session::{DiskArg, PathAttention, Reading, Session};
+use super::session::{DiskArg, Session};
 use super::{condition, json, view};
+use crate::common::Context;
 use crate::common::clock::{self, Moment};
 use crate::common::exit::{Exit, Failure};
 use crate::common::interrupt::Interrupts;
 use crate::common::output::{DETAIL_STYLE, Report};
-use crate::common::{Context, words};
 use quorum_protocol::arbitration::KeyParts;
 use schemars::JsonSchema;
 use scsi::reservation::AttentionKind;
+use scsi::session::{PathAttention, Reading};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -214,7 +215,7 @@ impl EventKind {
                 "{:02X}/{:02X} on {path}: {}",
                 attention.asc,
                 attention.ascq,
-                words::describe_attention(*attention)
+                attention.describe()
             ),
             Self::Path {
                 name, why: None, ..

@@ -185,7 +185,8 @@ fn live_owner_warning(source: &location::Location, context: &Context) -> Option<
         return None;
     }
     let disk = Session::disk_arg(source.path.to_str()?.to_owned(), READ_TIMEOUT);
-    let reading = Session::open_to_inspect(&disk, context).and_then(|mut session| session.read());
+    let reading =
+        Session::open_to_inspect(&disk, context).and_then(|mut session| Ok(session.read()?));
     let holder = match reading.ok()?.state.reservation?.key {
         Some(key) => KeyParts::attribute(key).map_or_else(
             || format!("key {key}"),

@@ -25,13 +25,14 @@ use crate::common::exit::{Exit, Failure, Outcome};
 use crate::common::words::quoted;
 use crate::common::{Context, output};
 use crate::disk::aptpl;
-use crate::disk::session::{Reading, Session};
+use crate::disk::session::Session;
 use quorum_arbiter::setup::{SetupError, end_local_writes};
 use scsi::DiskError;
 use scsi::procedures::fence::is_lio;
 use scsi::procedures::own::Attribution;
 use scsi::procedures::registration::{ExistingKey, Host};
 use scsi::reservation::{Key, PersistentState, ReservationType, Support};
+use scsi::session::Reading;
 use std::time::Duration;
 
 /// Timeout for disk commands. By default, Pacemaker allows a minute for a whole action.
@@ -409,12 +410,13 @@ fn fence_node(session: &mut Session, reading: &Reading, victim: Key) -> Result<A
             "fence this node from another node",
         ));
     }
+    let on_lio = is_lio(&session.disk.identity);
     let mut host = Host {
         paths: &mut session.disk.paths,
         key,
         timeout: COMMAND_TIMEOUT,
     };
-    let fenced = host.fence(victim, is_lio(&session.disk.identity));
+    let fenced = host.fence(victim, on_lio);
     let _absent_or_removed = fenced.map_err(|why| unexpected_state(&disk, &why.to_string()))?;
     let after = session.read()?;
     check_reservation_type(&after, &disk)?;

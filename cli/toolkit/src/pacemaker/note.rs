@@ -4,12 +4,13 @@
 use super::runtime_dir;
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
-use crate::disk::session::{Reading, Session};
+use crate::disk::session::Session;
 use quorum_host::files::publish;
 use scsi::hash::fnv1a64;
 use scsi::host::files::create_dirs;
 use scsi::procedures::own::Attribution;
 use scsi::reservation::{Key, PersistentState};
+use scsi::session::Reading;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

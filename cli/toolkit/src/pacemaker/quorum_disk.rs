@@ -258,7 +258,7 @@ impl Resource {
         };
         let disk = Session::disk_arg(self.disk.clone(), COMMAND_TIMEOUT);
         let reading =
-            Session::open_to_inspect(&disk, context).and_then(|mut session| session.read());
+            Session::open_to_inspect(&disk, context).and_then(|mut session| Ok(session.read()?));
         let reading = reading.map_err(|failure| wrong(failure.message))?;
         let holder = reading.state.reservation.and_then(|held| held.key);
         if holder.is_some_and(|holder| holder.to_string() != key) {

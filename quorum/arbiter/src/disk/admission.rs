@@ -1,20 +1,16 @@
 //! Runs the admission test on a new quorum disk, before anything is written to it.
 
-use crate::host::now;
 use scsi::disk::Disk;
 use scsi::procedures::admission::{
     Defect, arbitration_type, declared_defects, rejects_abort, test_paths,
 };
 use scsi::procedures::fence::reset_unit;
-use scsi::procedures::{read_capabilities, read_state};
-use scsi::reservation::{Answer, Key, PersistentState, Verb};
+use scsi::procedures::{read_capabilities, read_state, temporary_key};
+use scsi::reservation::{Answer, Verb};
 use std::time::Duration;
 
 /// Timeout for each command.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
-
-/// "QCHE": the upper 32 bits of a temporary key, by which `disk check --cleanup` finds it.
-pub const TEMPORARY_KEY_PREFIX: u32 = 0x5143_4845;
 
 /// How far the test goes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -76,7 +72,7 @@ pub fn admit(disk: &mut Disk, accepted: Accepted, depth: Depth) -> Result<Passed
     let mut warnings = Vec::new();
     if depth == Depth::RegisterKey {
         let state = read_state(paths, TIMEOUT).map_err(unreadable(Verb::ReadState))?;
-        let key = unused_key_with_prefix(TEMPORARY_KEY_PREFIX, &state);
+        let key = temporary_key::unused_key(&state);
         let found = test_paths(paths, &can, key, TIMEOUT);
         defects.extend(found.defects);
         refuse(&defects)?;
@@ -93,21 +89,4 @@ pub fn admit(disk: &mut Disk, accepted: Accepted, depth: Depth) -> Result<Passed
         lacks_aptpl: defects.contains(&Defect::NoAptpl),
         warnings,
     })
-}
-
-/// Returns a key with these upper 32 bits that is not registered yet.
-#[must_use]
-pub fn unused_key_with_prefix(prefix: u32, state: &PersistentState) -> Key {
-    // Seed from the boot clock's microseconds so that runs differ, and increment until the key is
-    // free.
-    let micros = now().elapsed_since_zero().as_micros();
-    let mut serial = u32::try_from(micros & 0xffff_ffff)
-        .unwrap_or_default()
-        .max(1);
-    loop {
-        match Key::new(u64::from(prefix) << 32 | u64::from(serial)) {
-            Some(key) if !state.has_key(key) => return key,
-            Some(_) | None => serial = serial.wrapping_add(1),
-        }
-    }
 }

@@ -3,7 +3,6 @@
 pub mod admission;
 pub mod block_commands;
 pub mod cache_flush;
-pub mod change_time;
 pub mod classify;
 pub mod disk_fit;
 pub mod exclusion;

@@ -8,7 +8,7 @@ use quorum_protocol::arbitration::{Config, FIRST_CANARY_SERIAL, KeyParts, Mode};
 use scsi::disk::{Disk, Path};
 use scsi::procedures::admission::{Defect, test_paths};
 use scsi::procedures::{read_capabilities, read_state};
-use scsi::reservation::{Answer, Key, RegisterOptions, Support, Verb};
+use scsi::reservation::{Answer, Key, Support, Verb};
 
 /// Refuses a disk only on proof. SCSI-2 has its own, which follows the arbiter's RESERVE.
 pub(super) fn check(disk: &mut Disk, config: &Config) -> Result<(), SetupError> {
@@ -67,14 +67,8 @@ fn holding_peer(path: &mut [Path], config: &Config) -> Option<Key> {
 /// Rules out that the writes were admitted because this nexus has another node's key. A REGISTER
 /// without keys conflicts on such a nexus, and does nothing on any other.
 fn is_unregistered(path: &mut Path) -> bool {
-    let verb = Verb::Register {
-        existing: None,
-        new: None,
-        options: RegisterOptions {
-            aptpl: path.reservations.capabilities().aptpl_capable != Support::No,
-            ..RegisterOptions::default()
-        },
-    };
+    let aptpl = path.reservations.capabilities().aptpl_capable != Support::No;
+    let verb = Verb::register(None, None, aptpl);
     let exchange = path.reservations.perform(&verb, OPEN_TIMEOUT);
     matches!(exchange.answer, Answer::Done(_))
 }

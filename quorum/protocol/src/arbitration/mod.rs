@@ -37,7 +37,6 @@
 //!   machine;
 //! * allow no write before `Held`.
 
-pub mod choice;
 mod config;
 mod control;
 mod dispatch;
@@ -55,6 +54,7 @@ mod setup;
 mod spc2;
 mod stage;
 mod stop_mark;
+mod take_method;
 mod term;
 
 pub use crate::ids::{ClusterTag, Mode, NodeNumber};

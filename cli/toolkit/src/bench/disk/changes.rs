@@ -20,9 +20,9 @@ use crate::disk::check::has_blank_ends;
 use crate::disk::condition::Condition;
 use crate::disk::plan::{Consent, Plan};
 use crate::disk::session::Session;
-use crate::disk::temporary_key::{register_verb, unused_key};
 use quorum_protocol::arbitration::Mode;
 use scsi::device::Data;
+use scsi::procedures::temporary_key::unused_key;
 use scsi::reservation::{Key, PersistentState, ReservationType, Support, Verb};
 use scsi::wire::cdb::{Access, BlockRange, Command};
 
@@ -139,7 +139,7 @@ impl Changes {
     }
 
     fn register(&self, existing: Option<Key>, new: Option<Key>) -> Verb {
-        register_verb(existing, new, self.aptpl)
+        Verb::register(existing, new, self.aptpl)
     }
 
     fn write_zeros(&self, link: &mut Link) -> Result<(), Trouble> {

@@ -11,7 +11,7 @@ use crate::bench::test_disk::TestDisk;
 use crate::common::clock;
 use quorum_arbiter::keeper::die_with_parent;
 use scsi::disk::{AccessMethod, Options, Purpose};
-use scsi::reservation::{Key, RegisterOptions, Verb};
+use scsi::reservation::{Key, Verb};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -123,15 +123,8 @@ fn unregister(disk: &str, key: &str) {
         return;
     };
     let key = u64::from_str_radix(key, 16).ok().and_then(Key::new);
-    let verb = Verb::Register {
-        existing: key,
-        new: None,
-        options: RegisterOptions::default(),
-    };
-    for path in disk.paths.iter_mut().filter(|_| key.is_some()) {
-        // The first attempts may get unit attentions.
-        for _ in 0..3 {
-            let _answer = path.reservations.perform(&verb, TIMEOUT);
-        }
+    let verb = Verb::register(key, None, false);
+    for path in (0..disk.paths.len()).filter(|_| key.is_some()) {
+        let _best_effort = scsi::procedures::send(&mut disk.paths, path, &verb, TIMEOUT);
     }
 }

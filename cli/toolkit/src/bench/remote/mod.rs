@@ -22,10 +22,9 @@ use crate::common::words::quoted;
 use crate::contest::Contest;
 use crate::contest::contender::Ending;
 use crate::disk::aptpl::Aptpl;
-use crate::disk::check::keys;
 use crate::disk::session::Session;
-use crate::disk::temporary_key::{register_verb, unused_key};
 use connection::Connection;
+use scsi::procedures::temporary_key::unused_key;
 use scsi::reservation::Verb;
 use std::time::Duration;
 use wire::{Open, Opened, Performed, Request, nexuses_of};
@@ -106,16 +105,18 @@ impl Remote {
         } else {
             let aptpl = Aptpl::preserving_current(local)?.bit;
             let key = unused_key(&local.read()?.state);
-            let register = |existing, new| register_verb(existing, new, aptpl);
+            let register = |existing, new| Verb::register(existing, new, aptpl);
             (
                 Some(key.get()),
                 register(None, Some(key)),
                 register(Some(key), None),
             )
         };
-        let seen: Result<bool, Failure> =
-            keys::send(local, 0, change).and_then(|()| self.connection.ask(Request::Sees(key)));
-        let undone = keys::send(local, 0, undo);
+        let seen: Result<bool, Failure> = local
+            .send(0, &change)
+            .map_err(Failure::from)
+            .and_then(|()| self.connection.ask(Request::Sees(key)));
+        let undone = local.send(0, &undo);
         if !seen? {
             let OtherHost { name, disk, .. } = &self.host;
             return Err(Failure::new(

@@ -5,34 +5,29 @@
 //! reservation rules. Anything untested is *not proven*, and a disk is *fit* only if everything was
 //! tested.
 
-mod admission;
-mod block_device;
-mod blocks;
 mod boot;
 mod cache;
-mod host;
-mod io_outcome;
-mod key_lists;
-pub(crate) mod keys;
+mod ends;
 mod latency;
-mod pair;
+mod log_io;
 mod point;
 mod provider;
 mod read_only;
 mod remote;
 mod second;
 pub(crate) mod table;
-mod trial;
+mod validation;
+mod wire;
 
-pub(crate) use blocks::has_blank_ends;
+pub(crate) use ends::has_blank_ends;
 pub(super) use remote::serve;
 
 use super::aptpl::Aptpl as AptplBit;
 use super::audit;
 use super::condition::Condition;
 use super::pr::disks::DisksArg;
-use super::session::{DiskArg, DiskInfo, PathAttention, Session};
-use super::{capabilities, contents, json, temporary_key, view};
+use super::session::{DiskArg, DiskInfo, Session};
+use super::{capabilities, contents, json, view};
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure, Outcome};
 use crate::common::interrupt::Interrupts;
@@ -40,23 +35,24 @@ use crate::common::output::{ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report, W
 use crate::common::table::{Column, Table, styled};
 use crate::common::words::quoted;
 use cache::Cache;
-use host::LocalHost;
 use latency::{Latency, ProfileFit};
-use pair::Validation;
-use point::{Answer, Point, Verdict};
+use point::{PointDocument, Verdict};
 use quorum_arbiter::block::content;
 use quorum_protocol::arbitration::Mode;
 use read_only::Aptpl;
 use remote::Remote;
 use schemars::JsonSchema;
 use scsi::disk::AccessMethod;
-use scsi::reservation::{Capabilities, ReservationType, Support, Verb};
+use scsi::procedures::temporary_key;
+use scsi::reservation::{Capabilities, ReservationType, Support, Verb, format_key_list};
+use scsi::session::{PathAttention, keys};
+use scsi::trial::{self, Answer, Findings, LocalHost, Point, SecondSide, Trial, key_lists};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::Path;
 use table::Checks;
-use trial::{Findings, SecondSide, Trial};
+use validation::{Validation, ValidationSummary};
 
 /// `qctl disk check`.
 #[derive(clap::Args, Debug)]
@@ -182,7 +178,9 @@ impl Args {
     ) -> Result<Check, Failure> {
         let mut session = self.open(disk, context)?;
         let mut second = self.open_second_nexus(disk, &session, context)?;
-        second.iter_mut().for_each(super::capacity::fill_in_size);
+        if let Some(second) = &mut second {
+            super::capacity::fill_in_size(second);
+        }
         let mut check = Check::run_read_only_tests(&mut session)?;
         let before = Condition::read(&mut session);
         if self.after_power_cycle {
@@ -191,21 +189,8 @@ impl Args {
         }
         if self.destructive {
             self.refuse_in_use(&mut session, &check)?;
-            let findings = self.run_destructive_tests(
-                &mut session,
-                second.as_mut(),
-                &check,
-                interrupts,
-                context,
-            )?;
-            check.was_tried = true;
-            check.latency.change = findings.change_time;
-            check.rate_speed();
-            check.points.extend(findings.points);
-            read_only::allow_for_proven_spc2(&mut check.points);
-            check.attentions.extend(findings.attentions);
-            check.types = findings.types;
-            check.validation = findings.validation;
+            let second = second.as_mut();
+            self.run_destructive_tests(&mut session, second, &mut check, interrupts, context)?;
         } else {
             check.points.push(
                 Point::new(
@@ -235,7 +220,7 @@ impl Args {
         let rewritten = self.choose_test_block(&session).ok().filter(|_| may_write);
         check
             .points
-            .extend(admission::log_point(&mut session, rewritten));
+            .extend(log_io::log_point(&mut session, rewritten));
         Ok(check)
     }
 
@@ -244,22 +229,21 @@ impl Args {
         &self,
         session: &mut Session,
         second: Option<&mut Session>,
-        check: &Check,
+        check: &mut Check,
         interrupts: &Interrupts,
         context: &Context,
-    ) -> Result<Findings, Failure> {
+    ) -> Result<(), Failure> {
         let lba = self.choose_test_block(session)?;
         let one_initiator =
             (second.as_deref()).is_some_and(|second| second::is_one_initiator(session, second));
-        let mut first = LocalHost::new(session, lba)?;
-        let has_keys = check.capabilities.persistent == Support::Yes;
+        let mut first = local_host(session, lba)?;
+        let (can, is_interrupted) = (check.capabilities, || interrupts.is_interrupted());
+        let has_keys = can.persistent == Support::Yes;
         if content::is_written(&first.original) && !self.scratch {
             return Err(has_content_error(first.session.name(), content::UNKNOWN));
         }
         let Some(destination) = &self.with else {
-            let mut local = second
-                .map(|second| LocalHost::new(second, lba))
-                .transpose()?;
+            let mut local = second.map(|second| local_host(second, lba)).transpose()?;
             interrupts.arm();
             if let Some(host) = &mut local {
                 second::prove_same_disk(&mut first, host, has_keys)?;
@@ -267,36 +251,25 @@ impl Args {
             let second = local.as_mut().map(|host| SecondSide {
                 paths: second::other_nexuses(first.session, host.session),
                 host,
-                machine: None,
+                is_remote: false,
                 one_initiator,
             });
-            return Ok(Trial::new(
-                first,
-                second,
-                interrupts,
-                check.capabilities,
-                !self.no_abort,
-            )
-            .run());
+            let trial = Trial::new(first, second, &is_interrupted, can, !self.no_abort);
+            check.add_findings(trial.run());
+            return Ok(());
         };
-        let (mut remote, description) =
+        let (mut remote, hosts) =
             Remote::open(destination, self.second.as_deref(), &first, context)?;
         interrupts.arm();
         second::prove_same_disk(&mut first, &mut remote, has_keys)?;
         let second = SecondSide {
-            paths: (0..description.paths.len()).collect(),
+            paths: (0..hosts[1].paths.len()).collect(),
             host: &mut remote,
-            machine: Some(description),
+            is_remote: true,
             one_initiator,
         };
-        let findings = Trial::new(
-            first,
-            Some(second),
-            interrupts,
-            check.capabilities,
-            !self.no_abort,
-        )
-        .run();
+        let trial = Trial::new(first, Some(second), &is_interrupted, can, !self.no_abort);
+        let mut findings = trial.run();
         if remote.is_lost() {
             // Tests that failed because of the lost connection prove nothing about the disk.
             return Err(Failure::new(
@@ -309,7 +282,9 @@ impl Args {
             )
             .outcome(Outcome::Done));
         }
-        Ok(findings)
+        check.validation = (findings.pair.take()).map(|record| Validation::new(hosts, record));
+        check.add_findings(findings);
+        Ok(())
     }
 
     /// Opens the same disk, identified by its WWID, through a second nexus. Over iSCSI this happens
@@ -364,7 +339,7 @@ impl Args {
                     Exit::Foreign,
                     format!(
                         "refusing to test {disk}, which is in use (registered: {}; reservation: {})",
-                        crate::common::args::format_key_list(&keys),
+                        format_key_list(&keys),
                         view::describe_reservation(state.reservation.as_ref())
                     ),
                     format!(
@@ -406,6 +381,12 @@ impl Args {
             )),
         }
     }
+}
+
+/// Makes a session one side of a trial that rewrites the block at `lba`.
+fn local_host(session: &mut Session, lba: u64) -> Result<LocalHost<'_>, Failure> {
+    let disk = session.name().to_owned();
+    LocalHost::new(session, lba).map_err(|outcome| ends::unreadable_error(&outcome, &disk))
 }
 
 /// Returns the error for a disk that has content.
@@ -500,7 +481,7 @@ impl Check {
         };
         let latency = Latency::measure(session, &verb)?;
         let ends =
-            blocks::DiskEnds::read(session, &mut attentions).map_err(|outcome| outcome.describe());
+            ends::DiskEnds::read(session, &mut attentions).map_err(|outcome| outcome.describe());
         let dangers = boot::Host::real().boot_risks(
             &session.disk,
             &boot::block_device_nodes(&session.disk),
@@ -550,6 +531,19 @@ impl Check {
         };
         check.rate_speed();
         Ok(check)
+    }
+
+    /// Adds the results of the destructive tests.
+    fn add_findings(&mut self, findings: Findings) {
+        self.was_tried = true;
+        self.latency.change = findings.change_time;
+        self.rate_speed();
+        self.points
+            .extend(self.validation.iter().flat_map(Validation::points));
+        self.points.extend(findings.points);
+        read_only::allow_for_proven_spc2(&mut self.points);
+        self.attentions.extend(findings.attentions);
+        self.types = findings.types;
     }
 
     /// Decides which profiles fit the times that have been measured so far.
@@ -636,10 +630,8 @@ impl Check {
         self.points.push(point);
         let left = keys::clean_up(session, self.capabilities.aptpl_active == Support::Yes)?;
         if !left.is_empty() {
-            self.remarks.push(format!(
-                "not removed: {}",
-                crate::common::args::format_key_list(&left)
-            ));
+            self.remarks
+                .push(format!("not removed: {}", format_key_list(&left)));
         }
         Ok(())
     }
@@ -655,11 +647,11 @@ pub(crate) struct Document<'a> {
     passed: usize,
     failed: usize,
     not_proven: usize,
-    points: &'a [Point],
+    points: Vec<PointDocument<'a>>,
     /// The reservation types under which the rules were tested.
     types_tried: Vec<json::Type>,
     /// The tests between two machines; null without --with.
-    validation: Option<pair::ValidationSummary<'a>>,
+    validation: Option<ValidationSummary<'a>>,
     aptpl: Aptpl,
     quirks: &'a [String],
     /// What this host would do to the disk at boot.
@@ -686,7 +678,7 @@ impl Check {
             passed: point::count(&self.points, Answer::Passed),
             failed: point::count(&self.points, Answer::Failed),
             not_proven: point::count(&self.points, Answer::NotProven),
-            points: &self.points,
+            points: json::convert_all(&self.points),
             types_tried: json::convert_all(self.types.iter().copied()),
             validation: self.validation.as_ref().map(Validation::summary),
             aptpl: self.aptpl,

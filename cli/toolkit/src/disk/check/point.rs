@@ -1,12 +1,13 @@
-//! The results of the individual tests in a disk check, and the overall verdict.
+//! The points of a disk check in JSON, and their overall verdict.
 
 use schemars::JsonSchema;
+use scsi::trial::{Answer, Point};
 use serde::Serialize;
 
 /// The result of one test point.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "kebab-case")]
-pub(super) enum Answer {
+#[derive(Serialize, JsonSchema)]
+#[serde(remote = "Answer", rename_all = "kebab-case")]
+enum AnswerDocument {
     /// The disk meets this requirement for a quorum disk.
     Passed,
     /// The disk violates this requirement.
@@ -16,16 +17,29 @@ pub(super) enum Answer {
 }
 
 /// A requirement and its test result.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
-pub(super) struct Point {
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Point")]
+pub(super) struct PointDocument<'a> {
     /// The point's short name.
-    pub(super) name: &'static str,
+    name: &'static str,
     /// A description of the requirement.
-    pub(super) claim: &'static str,
+    claim: &'static str,
     /// The test result.
-    pub(super) answer: Answer,
+    #[serde(with = "AnswerDocument")]
+    answer: Answer,
     /// The reason for the result, if it is not obvious.
-    pub(super) why: Option<String>,
+    why: Option<&'a str>,
+}
+
+impl<'a> From<&'a Point> for PointDocument<'a> {
+    fn from(point: &'a Point) -> Self {
+        Self {
+            name: point.name,
+            claim: point.claim,
+            answer: point.answer,
+            why: point.why.as_deref(),
+        }
+    }
 }
 
 /// The overall result of a check.
@@ -38,25 +52,6 @@ pub(super) enum Verdict {
     Unfit,
     /// No point failed, but some were not tested.
     NotProven,
-}
-
-impl Point {
-    /// Creates a test result that has no explanation.
-    pub(super) fn new(name: &'static str, claim: &'static str, answer: Answer) -> Self {
-        Self {
-            name,
-            claim,
-            answer,
-            why: None,
-        }
-    }
-
-    /// Adds the reason.
-    #[must_use]
-    pub(super) fn because(mut self, why: impl Into<String>) -> Self {
-        self.why = Some(why.into());
-        self
-    }
 }
 
 impl Verdict {

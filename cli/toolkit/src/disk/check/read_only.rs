@@ -1,12 +1,12 @@
 //! The read-only tests, which evaluate the capabilities that the disk reports.
 
-use super::point::{Answer, Point};
 use crate::disk::session::Session;
 use quorum_arbiter::disk::exclusion::{WITNESS_ADVICE, is_known_to_ignore_reserve};
 use quorum_arbiter::setup::WWID_CURE;
 use schemars::JsonSchema;
 use scsi::procedures::admission::{Defect, arbitration_type, declared_defects};
 use scsi::reservation::{Capabilities, ReservationType, Support};
+use scsi::trial::{Answer, Point};
 use serde::Serialize;
 
 /// The disk's APTPL support, as far as it is known.

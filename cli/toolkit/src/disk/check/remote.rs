@@ -1,11 +1,11 @@
 //! Runs the remote side of a two-machine disk check, through `ssh HOST qctl disk check-agent`.
 //!
 //! Each message is one line of JSON. The first request names the disk, and the rest are those of
-//! [`super::host`]. The agent's lines have a prefix, because a login shell may print its own.
+//! [`wire`]. The agent's lines have a prefix, because a login shell may print its own.
 //! When its input ends, however that happens, the agent removes the keys that it has registered.
 
-use super::host::{Description, Host, LocalHost, Request, Response};
-use super::second;
+use super::validation::Description;
+use super::{local_host, second, wire};
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
 use crate::common::{Context, ssh};
@@ -14,8 +14,10 @@ use crate::disk::session::{DiskArg, Session};
 use crate::disk::{capacity, guard, list, opening};
 use quorum_arbiter::setup::WWID_CURE;
 use scsi::disk::has_name;
+use scsi::trial::{Host, LocalHost, Request, Response};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::fmt::Debug;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::process::Child;
 use std::sync::mpsc::{self, Receiver};
@@ -66,13 +68,14 @@ pub(super) struct Remote {
 }
 
 impl Remote {
-    /// Starts the check agent on the remote host. The agent opens the same disk as `local`.
+    /// Starts the check agent on the remote host. The agent opens the same disk as `local`. Also
+    /// returns the descriptions of this host and that one.
     pub(super) fn open(
         destination: &str,
         name: Option<&str>,
         local: &LocalHost<'_>,
         context: &Context,
-    ) -> Result<(Self, Description), Failure> {
+    ) -> Result<(Self, [Description; 2]), Failure> {
         ssh::check_destination(destination)?;
         let session = &*local.session;
         // A URL is the same on every host, whereas the name of a device node differs.
@@ -122,8 +125,9 @@ impl Remote {
         if description.host != destination {
             description.host = format!("{destination} ({})", description.host);
         }
-        refuse_shared_initiator(&Description::of(session), &description)?;
-        Ok((remote, description))
+        let here = Description::of(session);
+        refuse_shared_initiator(&here, &description)?;
+        Ok((remote, [here, description]))
     }
 
     fn start(destination: &str, timeout: Duration) -> io::Result<Self> {
@@ -179,8 +183,13 @@ impl Remote {
 
 impl Host for Remote {
     fn ask(&mut self, request: &Request) -> Response {
-        let response = self.exchange(request, self.timeout);
-        response.unwrap_or_else(|why| Response::failed(format!("{}: {why}", self.destination)))
+        let Some(request) = wire::Request::encode(request) else {
+            return invalid(request);
+        };
+        match self.exchange::<wire::Response>(&request, self.timeout) {
+            Ok(response) => response.into(),
+            Err(why) => Response::failed(format!("{}: {why}", self.destination)),
+        }
     }
 }
 
@@ -229,15 +238,23 @@ pub(in crate::disk) fn serve(context: &mut Context) -> Result<Exit, Failure> {
         Err(failure) => return reply_with_failure(failure, context),
     };
     let aptpl = Aptpl::preserving_current(&mut session);
-    let (aptpl, mut local) = match (aptpl, LocalHost::new(&mut session, open.lba)) {
+    let (aptpl, mut local) = match (aptpl, local_host(&mut session, open.lba)) {
         (Ok(aptpl), Ok(local)) => (aptpl.bit, local),
         (Err(failure), _) | (_, Err(failure)) => return reply_with_failure(failure, context),
     };
     reply(&Ok::<_, Refusal>(description), context)?;
     let mut requests = lines.map_while(Result::ok);
-    let served = requests.try_for_each(|line| reply(&local.ask(&parse(&line)?), context));
+    let served = requests.try_for_each(|line| {
+        let request: wire::Request = parse(&line)?;
+        let response = (request.decode()).map_or_else(|| invalid(&request), |one| local.ask(&one));
+        reply(&wire::Response::from(response), context)
+    });
     local.ask(&Request::Unregister { aptpl });
     served.map(|()| Exit::Done)
+}
+
+fn invalid(request: &impl Debug) -> Response {
+    Response::failed(format!("{request:?} is not a valid command"))
 }
 
 fn open_disk(open: &Open, context: &mut Context) -> Result<(Session, Description), Failure> {

@@ -1,14 +1,15 @@
 //! The second nexus of a disk check. It accesses the same disk, acting as another host.
 
-use super::host::{Command, Host, LocalHost, Request, Status};
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use crate::disk::aptpl::Aptpl;
 use crate::disk::session::{DiskArg, Session};
-use crate::disk::temporary_key::unused_key;
 use quorum_arbiter::disk::exclusion::SECOND_NAME_SUFFIX;
 use scsi::disk::is_same_unit;
-use scsi::reservation::NexusId;
+use scsi::procedures::temporary_key::unused_key;
+use scsi::reservation::{NexusId, Verb};
+use scsi::session::DiskSession;
+use scsi::trial::{Host, LocalHost, Request, Status};
 use scsi::wire::transport_id::TransportId;
 
 /// Opens a second session under another initiator name. If the target admits only known initiators,
@@ -76,12 +77,12 @@ pub(super) fn prove_same_disk(
     let (change, look, undo) = if has_keys {
         let aptpl = Aptpl::preserving_current(first.session)?.bit;
         let key = unused_key(&first.session.read()?.state);
-        let register = Command::register(None, Some(key), aptpl);
+        let register = Verb::register(None, Some(key), aptpl);
         let undo = Request::Unregister { aptpl };
-        (register, Request::FindKey(key.get()), undo)
+        (register, Request::FindKey(key), undo)
     } else {
-        let undo = Request::Send(Command::Spc2Release);
-        (Command::Spc2Reserve, Request::Read, undo)
+        let undo = Request::Send(Verb::Spc2Release);
+        (Verb::Spc2Reserve, Request::Read, undo)
     };
     let changed = first.ask(&Request::Send(change)).status;
     let seen = second.ask(&look).status;
@@ -117,7 +118,7 @@ pub(super) fn is_one_initiator(first: &Session, second: &Session) -> bool {
 }
 
 /// Returns the working paths of `second`, except the one on which `first` runs the tests.
-pub(super) fn other_nexuses(first: &Session, second: &Session) -> Vec<usize> {
+pub(super) fn other_nexuses(first: &DiskSession, second: &DiskSession) -> Vec<usize> {
     let own = &first.disk.paths[0].nexus;
     let is_other = |path: &usize| own.is_none() || second.disk.paths[*path].nexus != *own;
     second.working_paths().filter(is_other).collect()

@@ -1,11 +1,12 @@
 //! The results of checking several disks, one line for each.
 
-use super::point::{self, Answer, Verdict};
+use super::point::{self, Verdict};
 use super::{Check, Document};
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::Report;
 use crate::common::table::{Column, Table};
 use schemars::JsonSchema;
+use scsi::trial::Answer;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};

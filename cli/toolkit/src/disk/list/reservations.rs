@@ -7,11 +7,12 @@ use crate::common::words::quoted;
 use crate::common::{Context, Global};
 use crate::disk::condition::{self, Admission};
 use crate::disk::contents::{self, ContentSummary};
-use crate::disk::session::{DiskArg, DiskInfo, Reading, Session};
+use crate::disk::session::{DiskArg, DiskInfo, Session};
 use crate::disk::{json, parallel, view};
 use quorum_arbiter::disk::classify::{Contents, KeyFormat};
 use schemars::JsonSchema;
 use scsi::disk::{AccessMethod, Identity};
+use scsi::session::Reading;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -81,7 +82,7 @@ fn read(disk: &DiskInfo, timeout: Duration, global: &Global) -> Row {
         if about.identity == Identity::default() {
             about = session.disk_info();
         }
-        let mut state = session.read();
+        let mut state = session.read().map_err(Failure::from);
         let is_held = match &state {
             Ok(reading) => reading.state.reservation.is_some(),
             Err(failure) if is_unsupported(failure.exit) => false,

@@ -9,10 +9,12 @@ use crate::common::words::quoted;
 use crate::disk::change::{self, Change, Sender, Step};
 use crate::disk::condition::Condition;
 use crate::disk::plan::{Consent, Plan};
-use crate::disk::session::{DiskArg, Reading, Session};
-use crate::disk::{aptpl::Aptpl, opening, temporary_key};
+use crate::disk::session::{DiskArg, Session};
+use crate::disk::{aptpl::Aptpl, opening};
 use scsi::disk::{AccessMethod, Purpose};
+use scsi::procedures::temporary_key;
 use scsi::reservation::{Support, Verb};
+use scsi::session::Reading;
 
 /// A subcommand with its options.
 pub(super) enum Action {

@@ -4,9 +4,10 @@ use super::own_key;
 use crate::common::args::KeyArg;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
-use crate::disk::session::{Reading, Session};
+use crate::disk::session::Session;
 use scsi::procedures::own::Attribution;
 use scsi::reservation::Key;
+use scsi::session::Reading;
 
 /// A path of this host and the key that it has registered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,11 +5,12 @@
 use super::action::{Query, ReportAndExit};
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::{HEALTHY_STYLE, Report, WARNING_STYLE};
-use crate::disk::session::{DiskInfo, Reading, Session};
+use crate::disk::session::{DiskInfo, Session};
 use crate::disk::{json, view};
 use schemars::JsonSchema;
 use scsi::procedures::own::Attribution;
 use scsi::reservation::{Key, NexusId};
+use scsi::session::Reading;
 use scsi::wire::transport_id::TransportId;
 use serde::Serialize;
 use serde_json::{Value, json};

@@ -15,15 +15,17 @@ use crate::disk::change::{self, Change, Sender, Step};
 use crate::disk::condition::{self, Admission, Condition};
 use crate::disk::holder_times::HolderTimes;
 use crate::disk::plan::{Consent, is_unstable_name};
-use crate::disk::session::{Reading, Session};
-use crate::disk::{guard, temporary_key, view};
+use crate::disk::session::Session;
+use crate::disk::{guard, view};
 use quorum_arbiter::arbiter::lock_nexuses;
 use quorum_arbiter::disk::classify::{KeyFormat, find_log};
 use quorum_arbiter::host::host_files;
 use quorum_arbiter::setup;
 use quorum_protocol::arbitration::KeyParts;
 use scsi::procedures::own::Attribution;
+use scsi::procedures::temporary_key;
 use scsi::reservation::{Key, PersistentState, Verb};
+use scsi::session::Reading;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::time::Duration;
@@ -193,11 +195,7 @@ impl Args {
             change.steps.push(clear_step(actor));
         } else {
             let key = temporary_key::unused_key(state);
-            let verb = temporary_key::register_verb(
-                None,
-                Some(key),
-                Aptpl::preserving_current(session)?.bit,
-            );
+            let verb = Verb::register(None, Some(key), Aptpl::preserving_current(session)?.bit);
             // If a path's registration is uncertain, use that path. REGISTER returns a conflict if
             // the path's current session is already registered.
             let path = found.map_or(0, |actor| actor.path);
@@ -354,7 +352,7 @@ fn probe_own_key(sender: &mut Sender<'_>, path: usize, state: &PersistentState) 
     let aptpl = Aptpl::preserving_current(sender.session).ok()?.bit;
     let keys = BTreeSet::from_iter(state.registrations.iter().map(|entry| entry.key));
     let key = keys.into_iter().find(|key| {
-        let verb = temporary_key::register_verb(Some(*key), Some(*key), aptpl);
+        let verb = Verb::register(Some(*key), Some(*key), aptpl);
         sender.send(&Step { path, verb }).is_ok()
     })?;
     Some(Actor { path, key })
@@ -394,7 +392,7 @@ fn remove_temporary_key(
     let withdrawn = Aptpl::preserving_current(sender.session).and_then(|aptpl| {
         sender.send(&Step {
             path: registered.path,
-            verb: temporary_key::register_verb(Some(key), None, aptpl.bit),
+            verb: Verb::register(Some(key), None, aptpl.bit),
         })
     });
     if withdrawn.is_err() {
@@ -455,10 +453,10 @@ mod tests {
         let directory = sessions::create_test_dir(name);
         let mut session = sessions::open_multipath_session(&directory, &["a"]);
         let (key, kind) = (Key::new(0xa).unwrap(), ReservationType::WriteExclusive);
-        let _answer = session.perform(0, &temporary_key::register_verb(None, Some(key), false));
+        let _answer = session.perform(0, &Verb::register(None, Some(key), false));
         let _answer = session.perform(0, &Verb::Reserve { key, kind });
         alter(&mut session);
-        let reading = session.read().ok().unwrap();
+        let reading = session.read().unwrap();
         assert!(reading.state.is_held_by(key));
         let command = <Args as clap::Args>::augment_args(clap::Command::new("clear"));
         let matches = command.get_matches_from(["clear", "--unregistered"]);

@@ -10,9 +10,10 @@ use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
 use crate::disk::guard;
 use crate::disk::plan::Consent;
-use crate::disk::session::{Reading, Session};
+use crate::disk::session::Session;
 use crate::disk::view;
 use scsi::reservation::{Key, ReservationType, Verb};
+use scsi::session::Reading;
 use scsi::wire::transport_id::TransportId;
 
 /// `qctl disk pr move`.

@@ -9,10 +9,11 @@ use crate::common::words::quoted;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
-use crate::disk::session::{Reading, Session};
+use crate::disk::session::Session;
 use crate::disk::{contents, view};
 use scsi::procedures::own::Attribution;
 use scsi::reservation::{Key, ReservationType, Verb};
+use scsi::session::Reading;
 
 /// `qctl disk pr reserve`.
 #[derive(clap::Args, Debug)]

@@ -19,13 +19,15 @@ use crate::common::words::quoted;
 use crate::disk::aptpl::Aptpl;
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
-use crate::disk::session::{Reading, Session};
-use crate::disk::{guard, temporary_key, view};
+use crate::disk::session::Session;
+use crate::disk::{guard, view};
 use scsi::disk::AccessMethod;
 use scsi::iscsi::initiator::{PORTALS_MAX, verbs_isid};
 use scsi::procedures::own;
 use scsi::procedures::own::Attribution;
+use scsi::procedures::temporary_key;
 use scsi::reservation::{Key, NexusId, RegisterOptions, Registration, ReservationType, Verb};
+use scsi::session::Reading;
 
 /// One preemption of this host's own key.
 pub(super) struct OwnPreempt<'a> {

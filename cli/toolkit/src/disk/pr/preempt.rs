@@ -15,10 +15,11 @@ use crate::disk::aptpl::Aptpl;
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
 use crate::disk::plan::Consent;
-use crate::disk::session::{Reading, Session};
+use crate::disk::session::Session;
 use crate::disk::{guard, view};
 use scsi::procedures::own::Attribution;
 use scsi::reservation::{Key, ReservationType, Verb};
+use scsi::session::Reading;
 use std::str::FromStr;
 
 /// `qctl disk pr preempt`.

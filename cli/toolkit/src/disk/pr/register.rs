@@ -7,11 +7,14 @@ use crate::common::exit::{Exit, Failure};
 use crate::disk::aptpl::{self, Aptpl, AptplArgs};
 use crate::disk::change::{self, Change, Sender, Step};
 use crate::disk::condition::Condition;
-use crate::disk::session::{Reading, Session};
+use crate::disk::session::Session;
 use scsi::procedures::own;
 use scsi::procedures::own::{Attribution, UnknownRegistrant};
-use scsi::reservation::{Key, RegisterOptions, Support, Verb};
+use scsi::procedures::registration::{confirmation, register_paths};
+use scsi::reservation::{Answer, Key, RegisterOptions, Support, Verb};
+use scsi::session::Reading;
 use scsi::wire::transport_id::TransportId;
+use std::iter;
 
 /// `qctl disk pr register`.
 #[derive(clap::Args, Debug)]
@@ -96,45 +99,28 @@ impl Operation for Args {
         })
     }
 
-    /// A conflict may mean that the path already has the key. This can happen if the disk does not
-    /// report nexuses, or if paths share a registration. To find out, replace the key with itself:
-    /// this succeeds only if the path has the key, and it also sets APTPL.
+    /// After a conflict, the key is confirmed only on a path that the state shows may have it.
     fn send(&self, sender: &mut Sender<'_>, prepared: &PreparedChange) -> Result<(), Failure> {
-        for step in &prepared.change.steps {
-            let Err(failure) = sender.send(step) else {
-                continue;
-            };
-            let Verb::Register {
-                existing,
-                new: Some(key),
-                options,
-            } = &step.verb
-            else {
-                return Err(failure);
-            };
-            let may_have_key = |reading: Reading| {
-                (reading.entries())
-                    .any(|(entry, own)| entry.key == *key && own == Attribution::Unknown)
-                    || reading
-                        .registrations_covering(step.path)
-                        .any(|entry| entry.key == *key)
-            };
-            if failure.exit != Exit::Conflict
-                || *existing == Some(*key)
-                || !options.also.is_empty()
-                || !sender.read().is_ok_and(may_have_key)
+        let plan =
+            prepared.change.steps.iter().map(|Step { path, verb }| {
+                (*path, iter::once(verb.clone()).chain(confirmation(verb)))
+            });
+        let mut conflict = None;
+        let send = |path: &mut usize, verb: &Verb| {
+            if let Some(answer) = conflict.take()
+                && let Verb::Register { new: Some(key), .. } = verb
+                && !sender.read().is_ok_and(|now| now.may_have_key(*path, *key))
             {
-                return Err(failure);
+                return answer;
             }
-            let verb = Verb::Register {
-                existing: Some(*key),
-                new: Some(*key),
-                options: options.clone(),
-            };
-            let path = step.path;
-            sender.send(&Step { path, verb })?;
-        }
-        Ok(())
+            let answer = sender.perform(*path, verb);
+            conflict = matches!(answer, Answer::Conflict { .. }).then(|| answer.clone());
+            answer
+        };
+        let Some((_, verb, answer)) = register_paths(plan, send).next() else {
+            return Ok(());
+        };
+        Ok(sender.session.check(&verb, answer).map(drop)?)
     }
 }
 
@@ -253,14 +239,7 @@ pub(super) fn verify_registered(
     disk: &str,
 ) -> Result<(), Failure> {
     let reading = change::require_read_back(after, disk)?;
-    let may_be_ours =
-        (reading.entries()).any(|(entry, own)| entry.key == key && own == Attribution::Unknown);
-    let has_key = |path: &usize| {
-        reading
-            .registrations_covering(*path)
-            .any(|entry| entry.key == key)
-    };
-    if !may_be_ours && !paths.iter().all(has_key) {
+    if !paths.iter().all(|path| reading.may_have_key(*path, key)) {
         let what = format!("{key} is missing on at least one path");
         return Err(change::read_back_mismatch(&what, disk));
     }

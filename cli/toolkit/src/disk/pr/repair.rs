@@ -12,9 +12,10 @@ use crate::disk::aptpl::{Aptpl, AptplArgs};
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
 use crate::disk::plan::Consent;
-use crate::disk::session::{Reading, Session};
+use crate::disk::session::Session;
 use scsi::procedures::own::Attribution;
 use scsi::reservation::{Key, Verb};
+use scsi::session::Reading;
 
 /// `qctl disk pr repair`.
 #[derive(clap::Args, Debug)]
@@ -191,9 +192,7 @@ mod tests {
     /// Returns the findings of `audit` before and after a repair.
     fn findings_before_and_after(session: &mut Session) -> (Vec<Finding>, Vec<Finding>) {
         let aptpl = Aptpl::preserving_current(session).ok().unwrap();
-        let reading = session
-            .read()
-            .unwrap_or_else(|why| panic!("{}", why.message));
+        let reading = session.read().unwrap();
         let found = audit::findings(session, &reading);
         let key = audit::own_key(&reading).unwrap();
         for step in found
@@ -203,9 +202,7 @@ mod tests {
             let answer = session.perform(step.path, &step.verb).answer;
             assert!(matches!(answer, Answer::Done(_)), "{answer:?}");
         }
-        let reading = session
-            .read()
-            .unwrap_or_else(|why| panic!("{}", why.message));
+        let reading = session.read().unwrap();
         (found, audit::findings(session, &reading))
     }
 

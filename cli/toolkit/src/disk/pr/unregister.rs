@@ -9,11 +9,12 @@ use crate::common::exit::{Exit, Failure, Outcome};
 use crate::disk::aptpl::AptplArgs;
 use crate::disk::change::{self, Change, Step};
 use crate::disk::condition::Condition;
-use crate::disk::session::{Reading, Session};
+use crate::disk::session::Session;
 use crate::disk::view;
 use scsi::procedures::own;
 use scsi::procedures::own::Attribution;
 use scsi::reservation::{Key, Registration, Verb};
+use scsi::session::Reading;
 
 /// `qctl disk pr unregister`.
 #[derive(clap::Args, Debug)]

@@ -7,7 +7,6 @@
 use super::child::Child;
 use crate::common::exit::{Exit, Failure};
 use crate::common::interrupt::Interrupts;
-use crate::common::words;
 use crate::disk::session::Session;
 use scsi::reservation::{Answer, AttentionKind, Verb};
 use std::ffi::OsString;
@@ -118,7 +117,7 @@ fn detect_loss(session: &mut Session, path: usize) -> Option<String> {
             | AttentionKind::Other => false,
         });
     if let Some(attention) = ending {
-        return Some(words::describe_attention(*attention).to_owned());
+        return Some(attention.describe().to_owned());
     }
     match &exchange.answer {
         Answer::Conflict { .. } => Some("another nexus has reserved the disk".to_owned()),

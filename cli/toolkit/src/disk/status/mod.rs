@@ -3,7 +3,7 @@
 mod observation;
 
 use super::held::format_nodes;
-use super::session::{DiskArg, DiskInfo, Reading, Session};
+use super::session::{DiskArg, DiskInfo, Session};
 use super::{freeing, json, view};
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::{HEALTHY_STYLE, Report, WARNING_STYLE};
@@ -13,6 +13,7 @@ use qlog::{Lsn, Root};
 use quorum_arbiter::lun::Lun;
 use schemars::JsonSchema;
 use scsi::reservation::Key;
+use scsi::session::Reading;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};

@@ -1,7 +1,7 @@
 //! The published formats of reservation keys.
 
-use crate::disk::admission::TEMPORARY_KEY_PREFIX;
 use quorum_protocol::arbitration::{KeyParts, StopMark};
+use scsi::procedures::temporary_key::is_test_key;
 use scsi::reservation::Key;
 use std::fmt;
 
@@ -9,8 +9,6 @@ use std::fmt;
 pub const DATA_DISK_MAGIC: u8 = 0xa8;
 /// The first byte of a key that `fence_qctl` derives from a node's name.
 pub const FENCE_AGENT_MAGIC: u8 = 0xfe;
-/// "QCMK": the upper 32 bits of a key that tests whether it survives a power cycle.
-pub const POWER_CYCLE_MARK_PREFIX: u32 = 0x5143_4d4b;
 
 /// The software whose format a key has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,10 +38,7 @@ impl KeyFormat {
         if let Some(parts) = KeyParts::decode(key) {
             return Some(Self::Arbiter(parts));
         }
-        if [TEMPORARY_KEY_PREFIX, POWER_CYCLE_MARK_PREFIX]
-            .map(u64::from)
-            .contains(&(key.get() >> 32))
-        {
+        if is_test_key(key) {
             return Some(Self::Test);
         }
         match key.get().to_be_bytes() {

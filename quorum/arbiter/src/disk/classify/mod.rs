@@ -10,5 +10,5 @@ mod partitions;
 mod source;
 
 pub use contents::{Content, Contents, SEARCHED_MIB, first_data};
-pub use keys::{DATA_DISK_MAGIC, FENCE_AGENT_MAGIC, KeyFormat, POWER_CYCLE_MARK_PREFIX};
+pub use keys::{DATA_DISK_MAGIC, FENCE_AGENT_MAGIC, KeyFormat};
 pub use log::find_log;

@@ -45,14 +45,15 @@
 //! * For the same reason, a challenger without a majority that has lost contact with the owner
 //!   leaves a parked disk alone until a majority has had time to register again.
 
-use super::super::choice::{TakeMethod, refuses_abort};
 use super::super::guards::Guard;
+use super::super::take_method::TakeMethod;
 use super::super::{CommandId, Input, KeyMarks, KeyParts, ParkedMark};
 use super::leave::AfterLeaving;
 use super::{
     Answer, Event, Instant, Key, KeyOwner, NORMALIZED_NOW, Output, Persistent, PersistentState,
     Phase, Refused, Reservation, Stopped, Support, Verb, normalize_instant,
 };
+use scsi::procedures::choice::refuses_abort;
 use std::time::Duration;
 
 /// Maximum number of PREEMPT or RESERVE attempts per challenge. This allows for a few pending

@@ -38,8 +38,8 @@
 //! * Unregistering carries the same APTPL bit as registering.
 //! * "Withdrawn" is reported only after a read that shows nothing of this node.
 
-use super::super::choice::TakeMethod;
 use super::super::guards::Guard;
+use super::super::take_method::TakeMethod;
 use super::super::term::Term;
 use super::marking::Marking;
 use super::successor::SuccessorWait;

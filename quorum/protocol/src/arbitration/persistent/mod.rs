@@ -75,7 +75,6 @@ mod withdrawal;
 
 pub use successor::is_mark_for;
 
-use super::choice::{Nexuses, reservation_type};
 use super::dispatch::{CommandSequence, Dispatch, NORMALIZED_NOW, failure_text, normalize_instant};
 use super::keys::{KeyOwner, KeyParts, Serials};
 use super::term::Term;
@@ -90,6 +89,7 @@ use defence::Owning;
 use leave::{AfterLeaving, Leaving};
 use paths::Paths;
 use register::Registering;
+use scsi::procedures::choice::{Nexuses, reservation_type};
 use scsi::reservation::{
     Answer, Capabilities, Key, PersistentState, RegisterOptions, Registration, Reply, Reservation,
     ReservationType, Support, Unsent, Verb,

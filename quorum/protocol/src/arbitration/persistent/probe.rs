@@ -6,11 +6,11 @@
 //!
 //! Invariant: a disk that is refused here has not been changed, except by a canary.
 
-use super::super::choice::{has_type, tries_abort};
 use super::super::guards::Guard;
 use super::{
     CommandSequence, Event, KeyOwner, Persistent, PersistentState, Phase, Refused, Support, Verb,
 };
+use scsi::procedures::choice::{has_type, tries_abort};
 
 impl Persistent {
     /// Starts contending from the beginning.

@@ -1,7 +1,6 @@
 //! Handles a response from the disk: records its attentions, updates the path's state, and resumes
 //! the waiting phase.
 
-use super::super::choice::SENSE_KEY_NOT_READY;
 use super::leave::AfterLeaving;
 use super::win::tests_abort;
 use super::{CommandId, Event, Instant, PathId, Persistent, Phase, Refused, failure_text};
@@ -9,6 +8,7 @@ use scsi::procedures::transient::sense_of;
 use scsi::reservation::{
     Answer, Attention, AttentionKind, Capabilities, Exchange, PersistentState, Reply, Unsent, Verb,
 };
+use scsi::wire::sense::key::NOT_READY;
 
 impl Persistent {
     pub(super) fn on_response(&mut self, id: CommandId, sent_at: Instant, exchange: Exchange) {
@@ -128,7 +128,7 @@ impl Persistent {
             Answer::NotSent(Unsent::NoPath(_) | Unsent::NotPermitted(_)) => self.paths.fail(path),
             Answer::NotSent(_) | Answer::OutcomeUnknown(_) => self.paths.avoid(path),
             // The port is in standby or not yet available.
-            _ if sense_of(answer).is_some_and(|sense| sense.key == SENSE_KEY_NOT_READY) => {
+            _ if sense_of(answer).is_some_and(|sense| sense.key == NOT_READY) => {
                 self.paths.avoid(path);
             }
             Answer::Done(_)

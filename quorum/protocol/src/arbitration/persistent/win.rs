@@ -35,8 +35,8 @@
 //!   that command too. Otherwise a restart would undo the refusal of a win by plain PREEMPT. NVMe
 //!   requires the command, but is tested too, because some targets reject it.
 
-use super::super::choice::{AfterReset, TakeMethod, knows_abort, refuses_abort};
 use super::super::guards::Guard;
+use super::super::take_method::TakeMethod;
 use super::super::term::{PreviousOwner, Term, is_stale};
 use super::super::{BarrierKind, Succession};
 use super::defence::Owning;
@@ -47,6 +47,7 @@ use super::{
     Answer, Attentions, Event, Instant, Key, KeyOwner, NORMALIZED_NOW, PathId, Persistent,
     PersistentState, Phase, Refused, Registration, Support, Verb,
 };
+use scsi::procedures::choice::{AfterReset, knows_abort, refuses_abort};
 use scsi::reservation::ResetScope;
 
 /// Maximum number of attempts to re-enable PTPL_A before the win is abandoned.

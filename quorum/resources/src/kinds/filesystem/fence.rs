@@ -29,10 +29,10 @@ use quorum_host::stack::Block;
 use scsi::disk::{Path, UsageKind, foreign_paths, has_name};
 use scsi::procedures::admission::{self, Defect, UntestedPath};
 use scsi::procedures::fence::{FenceError, Fencing, reset_unit};
-use scsi::procedures::registration::register_path;
+use scsi::procedures::registration::register_paths;
+use scsi::procedures::send_if;
 use scsi::reservation::{
-    Answer, Key, PersistentState, RegisterOptions, Reservation, ReservationType, Support, Unsent,
-    Verb,
+    Answer, Key, PersistentState, Reservation, ReservationType, Support, Unsent, Verb,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -375,14 +375,9 @@ impl Fence {
                 .map(Some),
         );
         guesses.dedup();
-        let (paths, mut skipped) = (&mut opened.disk.paths, Vec::new());
+        let paths = &mut opened.disk.paths;
         let is_only_path = paths.len() == 1;
-        for path in paths.iter_mut() {
-            if let Err(answer) = self.register_path(path, is_only_path, &guesses, aptpl) {
-                let name = path.name.clone();
-                skipped.push(UntestedPath { name, answer });
-            }
-        }
+        let skipped = self.replace_keys(paths, is_only_path, &guesses, aptpl);
         let describe =
             |one: &UntestedPath| format!("{}: {}", one.name, describe_answer(&one.answer));
         let failed = Vec::from_iter(skipped.iter().map(describe));
@@ -396,26 +391,28 @@ impl Fence {
         Ok(skipped)
     }
 
-    /// Replaces the first of `guesses` that the path has, for as long as this node has a lease.
-    fn register_path(
+    /// Replaces the first of `guesses` that each path has, for as long as this node has a lease.
+    /// Returns the paths that fail.
+    fn replace_keys(
         &self,
-        path: &mut Path,
+        paths: &mut [Path],
         is_only_path: bool,
         guesses: &[Option<Key>],
         aptpl: bool,
-    ) -> Result<(), Answer> {
-        let attempts = Vec::from_iter(guesses.iter().map(|&existing| Verb::Register {
-            existing,
-            new: Some(self.assignment.key()),
-            options: RegisterOptions {
-                aptpl,
-                ..RegisterOptions::default()
-            },
-        }));
+    ) -> Vec<UntestedPath> {
+        let new = Some(self.assignment.key());
+        let attempts = Vec::from_iter(guesses.iter().map(|&old| Verb::register(old, new, aptpl)));
+        let plan = paths.iter_mut().map(|path| (path, attempts.clone()));
         let no_lease = || Unsent::NotPermitted("this node has no lease for the group".to_owned());
         let permit = || (self.permit)().then_some(()).ok_or_else(no_lease);
-        register_path(path, is_only_path, &attempts, self.timeout, &permit)
-            .map_err(|one| one.answer)
+        let send = |path: &mut &mut Path, verb: &Verb| {
+            send_if(path, is_only_path, verb, self.timeout, &permit)
+        };
+        let failed = register_paths(plan, send).map(|(path, _, answer)| UntestedPath {
+            name: path.name.clone(),
+            answer,
+        });
+        failed.collect()
     }
 }
 

@@ -4,8 +4,7 @@ use super::super::Trouble;
 use scsi::disk::{Disk, OpenError, Options, Path};
 use scsi::procedures::busy;
 use scsi::reservation::{
-    Answer, Capabilities, Key, NexusId, PersistentState, Refusal, RegisterOptions, Reply, Support,
-    Uncertainty, Verb,
+    Answer, Capabilities, Key, NexusId, PersistentState, Refusal, Reply, Support, Uncertainty, Verb,
 };
 use scsi::wire::transport_id::TransportId;
 use std::time::Duration;
@@ -151,14 +150,7 @@ impl OpenDisk {
         // Set APTPL, because the bit also applies to the other registrants. Omit it only if the
         // disk lacks support and would reject it.
         let lacks_aptpl = (self.capabilities()).is_ok_and(|can| can.aptpl_capable == Support::No);
-        let verb = Verb::Register {
-            existing: Some(key),
-            new: None,
-            options: RegisterOptions {
-                aptpl: !lacks_aptpl,
-                ..RegisterOptions::default()
-            },
-        };
+        let verb = Verb::register(Some(key), None, !lacks_aptpl);
         for path in &mut self.disk.paths {
             // The next read shows what is left.
             let _ignored = path.reservations.perform(&verb, self.timeout);

@@ -127,12 +127,14 @@ impl Fence {
     fn register_again(&self, path: &mut Path, aptpl: bool) -> Result<(), Answer> {
         let key = self.assignment.key();
         // Read first, so that no REGISTER is queued on a dead path and takes effect later.
-        let state = read_state(std::slice::from_mut(path), self.timeout.min(PATH_TIMEOUT))?;
+        let path = std::slice::from_mut(path);
+        let state = read_state(path, self.timeout.min(PATH_TIMEOUT))?;
         if !state.is_held_by(key) {
             let holder = state.reservation;
             return Err(Answer::Conflict { holder });
         }
-        self.register_path(path, false, &[Some(key), None], aptpl)
+        let mut failed = self.replace_keys(path, false, &[Some(key), None], aptpl);
+        failed.pop().map_or(Ok(()), |one| Err(one.answer))
     }
 }
 

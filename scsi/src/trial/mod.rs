@@ -1,5 +1,5 @@
 //! The destructive part of a disk check. It tests the reservation rules on the disk with one or two
-//! nexuses.
+//! nexuses, of which the second may be on another machine ([`pair`]).
 //!
 //! Invariants:
 //! * A write stores exactly the bytes that were read.
@@ -7,24 +7,30 @@
 //! * The reservation type and the barrier are those that an arbiter chooses ([`choice`]).
 //! * A point that this run cannot test is *not proven*, never passed.
 
-use super::host::{Command, Description, Host, LocalHost, Request, Status};
-use super::pair::{self, Pair, Validation};
-use super::point::{Answer as Verdict, Point};
-use super::{admission, blocks, key_lists, keys};
-use crate::common::exit::Failure;
-use crate::common::interrupt::Interrupts;
-use crate::disk::session::{PathAttention, Session};
-use crate::disk::temporary_key;
-use quorum_arbiter::disk::change_time;
-use quorum_protocol::arbitration::choice;
-use quorum_protocol::arbitration::choice::{Nexuses, TakeMethod};
-use scsi::disk::NewPaths;
-use scsi::procedures::admission::{
+mod block_device;
+pub mod blocks;
+mod host;
+mod io_outcome;
+pub mod key_lists;
+pub mod pair;
+mod point;
+
+pub use host::{Host, LocalHost, Request, Response, Status};
+pub use io_outcome::IoOutcome;
+pub use point::{Answer, Point};
+
+use crate::disk::NewPaths;
+use crate::procedures::admission::{
     Defect, PathFindings, find_blind_path, rejects_abort, test_paths,
 };
-use scsi::reservation::{
-    AttentionKind, Capabilities, Key, PersistentState, Registration, ReservationType, Support, Verb,
+use crate::procedures::choice::{self, Nexuses};
+use crate::procedures::{change_time, temporary_key};
+use crate::reservation::{
+    AttentionKind, Capabilities, Key, PersistentState, Registration, ReservationType, Support,
+    Verb, format_key_list,
 };
+use crate::session::{CommandError, DiskSession, PathAttention, keys};
+use pair::Pair;
 use std::time::Duration;
 
 /// The tests of persistent reservations in execution order, as (name, requirement, whether a second
@@ -146,33 +152,37 @@ enum Side {
 }
 
 /// The other side of a trial.
-pub(super) struct SecondSide<'a> {
-    pub(super) host: &'a mut dyn Host,
+pub struct SecondSide<'a> {
+    /// The host of the second nexus.
+    pub host: &'a mut dyn Host,
     /// The indices of the paths on which this side must be refused.
-    pub(super) paths: Vec<usize>,
-    /// A description of the second nexus's host, if that host is another machine.
-    pub(super) machine: Option<Description>,
+    pub paths: Vec<usize>,
+    /// Whether the host is another machine. `paths` then has all of its paths.
+    pub is_remote: bool,
     /// Whether both nexuses are sessions of one initiator. Separate hosts never share an initiator,
     /// so a failed test between such sessions is inconclusive.
-    pub(super) one_initiator: bool,
+    pub one_initiator: bool,
 }
 
 /// The results of a trial.
-pub(super) struct Findings {
-    pub(super) points: Vec<Point>,
-    pub(super) attentions: Vec<PathAttention>,
+pub struct Findings {
+    /// The result of each test, except those in `pair`.
+    pub points: Vec<Point>,
+    /// The unit attentions of both sides.
+    pub attentions: Vec<PathAttention>,
     /// The reservation types under which a write was tried.
-    pub(super) types: Vec<ReservationType>,
-    pub(super) validation: Option<Validation>,
+    pub types: Vec<ReservationType>,
+    /// The tests between two machines, which precede the others.
+    pub pair: Option<pair::Record>,
     /// The typical time of a reservation change, if one could be timed.
-    pub(super) change_time: Option<Duration>,
+    pub change_time: Option<Duration>,
 }
 
 /// The state of the destructive tests while they run: the nexuses, the test block and the results.
-pub(super) struct Trial<'a> {
+pub struct Trial<'a> {
     first: LocalHost<'a>,
     second: Option<SecondSide<'a>>,
-    interrupts: &'a Interrupts,
+    is_interrupted: &'a dyn Fn() -> bool,
     capabilities: Capabilities,
     abort: bool,
     points: Vec<Point>,
@@ -190,10 +200,11 @@ pub(super) struct Trial<'a> {
 struct Halt;
 
 impl<'a> Trial<'a> {
-    pub(super) fn new(
+    /// Prepares a trial on a disk that has no keys. `abort` allows PREEMPT AND ABORT.
+    pub fn new(
         first: LocalHost<'a>,
         second: Option<SecondSide<'a>>,
-        interrupts: &'a Interrupts,
+        is_interrupted: &'a dyn Fn() -> bool,
         can: Capabilities,
         abort: bool,
     ) -> Self {
@@ -201,7 +212,7 @@ impl<'a> Trial<'a> {
             first,
             second,
             halted_by: None,
-            interrupts,
+            is_interrupted,
             capabilities: can,
             abort,
             points: Vec::new(),
@@ -212,10 +223,10 @@ impl<'a> Trial<'a> {
     }
 
     /// Runs all tests, cleans up, and verifies that the disk is unchanged.
-    pub(super) fn run(mut self) -> Findings {
-        let (mut validation, mut change_time) = (None, None);
+    pub fn run(mut self) -> Findings {
+        let (mut pair, mut change_time) = (None, None);
         if self.capabilities.persistent == Support::Yes {
-            validation = self.test_between_machines();
+            pair = self.test_between_machines();
             // If a failure halted the tests, it is already recorded in the results.
             let _halted: Result<(), Halt> = self.run_persistent_tests();
             self.mark_untested(&PERSISTENT_TESTS);
@@ -224,8 +235,8 @@ impl<'a> Trial<'a> {
             let _left: Vec<String> = self.remove_keys();
             change_time = self.time_changes();
         }
-        if self.capabilities.spc2 == Support::Unknown && !self.interrupts.is_interrupted() {
-            self.capabilities.spc2 = match self.send_command(Side::First, Command::Spc2Reserve) {
+        if self.capabilities.spc2 == Support::Unknown && !(self.is_interrupted)() {
+            self.capabilities.spc2 = match self.send_command(Side::First, Verb::Spc2Reserve) {
                 Status::Unsupported(_) => Support::No,
                 Status::Done | Status::Conflict(_) | Status::Failed(_) => Support::Yes,
             };
@@ -241,13 +252,13 @@ impl<'a> Trial<'a> {
             points: self.points,
             attentions: self.attentions,
             types: self.types,
-            validation,
+            pair,
             change_time,
         }
     }
 
     fn time_changes(&mut self) -> Option<Duration> {
-        if self.interrupts.is_interrupted() {
+        if (self.is_interrupted)() {
             return None;
         }
         let session = &mut *self.first.session;
@@ -258,10 +269,9 @@ impl<'a> Trial<'a> {
     /// Runs the two-machine tests on every path. These tests run first, because they prove that
     /// both machines see the same disk. Without that proof, the later tests do not use the second
     /// machine.
-    fn test_between_machines(&mut self) -> Option<Validation> {
+    fn test_between_machines(&mut self) -> Option<pair::Record> {
         let (aptpl, abort) = (self.uses_aptpl(), self.uses_abort());
-        let second = self.second.as_mut()?;
-        let hosts = [Description::of(self.first.session), second.machine.take()?];
+        let second = self.second.as_mut().filter(|second| second.is_remote)?;
         // The disk has no keys yet, so the new test keys only have to differ from each other.
         let mut taken = PersistentState::default();
         let keys = std::array::from_fn(|_| {
@@ -275,23 +285,23 @@ impl<'a> Trial<'a> {
             key
         });
         let pair = Pair {
+            paths: [self.first.session.working_paths().len(), second.paths.len()],
             hosts: [&mut self.first, &mut *second.host],
             keys,
             aptpl,
             abort,
-            interrupts: self.interrupts,
+            is_interrupted: self.is_interrupted,
             attentions: &mut self.attentions,
         };
-        let validation = pair.run(hosts);
-        self.points.extend(validation.points());
-        if validation.is_same_disk() {
+        let record = pair.run();
+        if record.same_disk == Some(Ok(())) {
             self.types.push(pair::RESERVATION_TYPE);
         } else {
             self.second = None;
         }
         // Ignore errors here. The final verification reports any leftover keys.
         let _left: Vec<String> = self.remove_keys();
-        Some(validation)
+        Some(record)
     }
 
     fn uses_aptpl(&self) -> bool {
@@ -312,14 +322,14 @@ impl<'a> Trial<'a> {
         let key = temporary_key::unused_key(&self.state()?);
         let aptpl = self.uses_aptpl();
         let mut found = self.test_admission(key)?;
-        self.expect_success("register", First, Command::register(None, Some(key), aptpl))?;
+        self.expect_success("register", First, Verb::register(None, Some(key), aptpl))?;
         let state = self.state()?;
         let registered = state.has_key(key);
         self.points.extend(key_lists::compare(self.first.session));
         self.record_result("register", registered, "the key was missing on read-back")?;
         self.record_aptpl_active(&found);
         let chosen = self.arbiters_type(&state, key);
-        self.expect_success("reserve", First, Command::reserve(key, chosen))?;
+        self.expect_success("reserve", First, Verb::Reserve { key, kind: chosen })?;
         let held = self.key_holds_reservation(key, chosen)?;
         let timeout = self.first.session.timeout();
         let paths = &mut self.first.session.disk.paths;
@@ -334,7 +344,7 @@ impl<'a> Trial<'a> {
             self.test_stranger_refused()?;
             self.test_read("stranger-reads");
             let other = temporary_key::unused_key(&self.state()?);
-            let verb = Command::register(None, Some(other), aptpl);
+            let verb = Verb::register(None, Some(other), aptpl);
             self.expect_success("second-registers", Second, verb)?;
             let registered = self.state()?.has_key(other);
             self.record_result(
@@ -383,8 +393,8 @@ impl<'a> Trial<'a> {
                 if !choice::has_type(&self.capabilities, kind) {
                     continue;
                 }
-                self.expect_success(name, Side::First, Command::release(key, held))?;
-                self.expect_success(name, Side::First, Command::reserve(key, kind))?;
+                self.expect_success(name, Side::First, Verb::Release { key, kind: held })?;
+                self.expect_success(name, Side::First, Verb::Reserve { key, kind })?;
                 self.types.push(kind);
                 held = kind;
             }
@@ -404,8 +414,8 @@ impl<'a> Trial<'a> {
         kind: ReservationType,
     ) -> Result<Key, Halt> {
         const NAME: &str = "preempt-removes";
-        let preempt = Command::preempt(key, other, kind, false);
-        self.expect_success(NAME, Side::First, preempt)?;
+        let verb = preempt(key, other, kind, false);
+        self.expect_success(NAME, Side::First, verb)?;
         let removed = !self.state()?.has_key(other);
         let why = "PREEMPT returned GOOD, but the key is still registered, so no owner could defend this disk";
         self.record_result(NAME, removed, why)?;
@@ -414,7 +424,7 @@ impl<'a> Trial<'a> {
         self.expect_success(
             "preempt-takes",
             Side::Second,
-            Command::register(None, Some(again), aptpl),
+            Verb::register(None, Some(again), aptpl),
         )?;
         Ok(again)
     }
@@ -422,8 +432,8 @@ impl<'a> Trial<'a> {
     /// Tests that the second nexus can take the disk with PREEMPT, which locks the first out.
     fn test_preemption(&mut self, key: Key, other: Key, kind: ReservationType) -> Result<(), Halt> {
         use Side::{First, Second};
-        let preempt = Command::preempt(other, key, kind, false);
-        self.expect_success("preempt-takes", Second, preempt)?;
+        let verb = preempt(other, key, kind, false);
+        self.expect_success("preempt-takes", Second, verb)?;
         let took = self.key_holds_reservation(other, kind)? && !self.state()?.has_key(key);
         self.record_result(
             "preempt-takes",
@@ -431,7 +441,7 @@ impl<'a> Trial<'a> {
             "the second nexus does not hold the reservation",
         )?;
         self.test_write("preempted-refused", First, false)?;
-        let old = Command::register(Some(key), Some(key), self.uses_aptpl());
+        let old = Verb::register(Some(key), Some(key), self.uses_aptpl());
         let refused = matches!(self.send_command(First, old), Status::Conflict(_));
         self.record_result(
             "old-key-refused",
@@ -445,23 +455,22 @@ impl<'a> Trial<'a> {
     fn test_takeover(&mut self, victim: Key, kind: ReservationType) -> Result<(), Halt> {
         const NAME: &str = "abort-takes";
         let key = temporary_key::unused_key(&self.state()?);
-        let register = Command::register(None, Some(key), self.uses_aptpl());
+        let register = Verb::register(None, Some(key), self.uses_aptpl());
         self.expect_success(NAME, Side::First, register)?;
-        let preempt = |abort| Command::preempt(key, victim, kind, abort);
-        let aborted = (self.uses_abort()).then(|| self.send_command(Side::First, preempt(true)));
-        let method = match aborted {
-            Some(Status::Done) => TakeMethod::Aborted,
+        let take = |abort| preempt(key, victim, kind, abort);
+        let aborted = (self.uses_abort()).then(|| self.send_command(Side::First, take(true)));
+        let needs_reset = match aborted {
+            Some(Status::Done) => false,
             None | Some(Status::Unsupported(_)) => {
-                self.expect_success(NAME, Side::First, preempt(false))?;
-                TakeMethod::Preempted
+                self.expect_success(NAME, Side::First, take(false))?;
+                true
             }
             Some(Status::Conflict(why) | Status::Failed(why)) => {
                 return self.record_result(NAME, false, &why);
             }
         };
-        let needs_reset = method.barrier_without_reset(&self.capabilities).is_none();
         if needs_reset {
-            let status = self.send_command(Side::First, Command::LunReset);
+            let status = self.send_command(Side::First, Verb::LUN_RESET);
             if status != Status::Done {
                 return self.fail_for_no_barrier(NAME, &status);
             }
@@ -469,7 +478,7 @@ impl<'a> Trial<'a> {
         let took = self.key_holds_reservation(key, kind)? && !self.state()?.has_key(victim);
         if took && needs_reset {
             let why = "the disk lacks it; qctl uses PREEMPT and a LUN reset instead, which worked";
-            self.add_point(NAME, Verdict::NotProven, Some(why.to_owned()));
+            self.add_point(NAME, Answer::NotProven, Some(why.to_owned()));
             return Ok(());
         }
         self.record_result(NAME, took, "the first nexus does not hold the reservation")
@@ -482,7 +491,7 @@ impl<'a> Trial<'a> {
             reset.describe()
         );
         self.halted_by = Some(name);
-        self.add_point(name, Verdict::Failed, Some(why));
+        self.add_point(name, Answer::Failed, Some(why));
         Err(Halt)
     }
 
@@ -504,7 +513,7 @@ impl<'a> Trial<'a> {
     /// arbiter would have no other barrier.
     fn test_reset(&mut self, key: Key, kind: ReservationType) -> Result<(), Halt> {
         const NAME: &str = "reset-keeps";
-        let status = self.send_command(Side::First, Command::LunReset);
+        let status = self.send_command(Side::First, Verb::LUN_RESET);
         let may_abort = self.capabilities.preempt_and_abort != Support::No;
         if matches!(status, Status::Unsupported(_)) && may_abort {
             return Ok(());
@@ -514,33 +523,32 @@ impl<'a> Trial<'a> {
         if status == Status::Done || !kept {
             return self.record_result(NAME, kept, "the reservation is gone");
         }
-        let method = TakeMethod::preempting(self.uses_abort());
-        if method.barrier_without_reset(&self.capabilities).is_none() {
+        if !self.uses_abort() {
             return self.fail_for_no_barrier(NAME, &status);
         }
         let why = format!(
             "the disk cannot be reset, so a takeover relies on PREEMPT AND ABORT: {}",
             status.describe()
         );
-        self.add_point(NAME, Verdict::NotProven, Some(why));
+        self.add_point(NAME, Answer::NotProven, Some(why));
         Ok(())
     }
 
     fn run_spc2_tests(&mut self) -> Result<(), Halt> {
         use Side::{First, Second};
-        self.expect_success("spc2-reserve", First, Command::Spc2Reserve)?;
+        self.expect_success("spc2-reserve", First, Verb::Spc2Reserve)?;
         self.record_result("spc2-reserve", true, "")?;
         if self.second.is_some() {
             let shut = |status: Status| matches!(status, Status::Conflict(_));
-            let excluded = shut(self.send_command(Second, Command::TestUnitReady))
+            let excluded = shut(self.send_command(Second, Verb::TestUnitReady))
                 && shut(self.send_request(Second, &Request::Read));
             self.record_result(
                 "spc2-excludes",
                 excluded,
                 "the disk accepts RESERVE, but admits the other nexus",
             )?;
-            if self.send_command(Second, Command::LunReset) == Status::Done {
-                let open = !shut(self.send_command(Second, Command::TestUnitReady));
+            if self.send_command(Second, Verb::LUN_RESET) == Status::Done {
+                let open = !shut(self.send_command(Second, Verb::TestUnitReady));
                 self.record_result(
                     "spc2-reset-opens",
                     open,
@@ -548,7 +556,7 @@ impl<'a> Trial<'a> {
                 )?;
             }
         }
-        self.expect_success("spc2-release", First, Command::Spc2Release)?;
+        self.expect_success("spc2-release", First, Verb::Spc2Release)?;
         self.record_result("spc2-release", true, "")
     }
 
@@ -570,9 +578,9 @@ impl<'a> Trial<'a> {
             Err(outcome) => errors.push(outcome.describe()),
         }
         let answer = if errors.is_empty() {
-            Verdict::Passed
+            Answer::Passed
         } else {
-            Verdict::Failed
+            Answer::Failed
         };
         let mut point = Point::new("as-before", claim, answer);
         if !errors.is_empty() {
@@ -594,24 +602,21 @@ impl<'a> Trial<'a> {
         }
         match keys::clean_up(self.first.session, aptpl) {
             Ok(left) if left.is_empty() => {}
-            Ok(left) => errors.push(format!(
-                "remaining keys: {}",
-                crate::common::args::format_key_list(&left)
-            )),
-            Err(failure) => errors.push(failure.message),
+            Ok(left) => errors.push(format!("remaining keys: {}", format_key_list(&left))),
+            Err(error) => errors.push(error.to_string()),
         }
         errors
     }
 
     /// Runs the test that every new quorum disk must pass.
     fn test_admission(&mut self, key: Key) -> Result<PathFindings, Halt> {
-        if self.interrupts.is_interrupted() {
+        if (self.is_interrupted)() {
             return Err(Halt);
         }
         let session = &mut *self.first.session;
         let timeout = session.timeout();
         let found = test_paths(&mut session.disk.paths, &self.capabilities, key, timeout);
-        self.points.extend(admission::paths_point(session, &found));
+        self.points.extend(paths_point(session, &found));
         // With a second nexus, a real takeover shows this.
         let (paths, can) = (&mut session.disk.paths, &mut self.capabilities);
         if self.abort && self.second.is_none() && rejects_abort(paths, can, key, timeout) {
@@ -628,9 +633,9 @@ impl<'a> Trial<'a> {
             Support::Unknown => "the disk does not report PTPL_A, so it needs --accept-no-aptpl",
         };
         if found.defects.contains(&Defect::NoAptpl) {
-            self.add_point("aptpl-active", Verdict::Failed, Some(why.to_owned()));
+            self.add_point("aptpl-active", Answer::Failed, Some(why.to_owned()));
         } else if is_tested && found.defects.is_empty() {
-            self.add_point("aptpl-active", Verdict::Passed, None);
+            self.add_point("aptpl-active", Answer::Passed, None);
         }
     }
 
@@ -666,9 +671,9 @@ impl<'a> Trial<'a> {
     fn test_read(&mut self, name: &'static str) {
         let status = self.send_request(Side::Second, &Request::Read);
         if status == Status::Done {
-            self.add_point(name, Verdict::Passed, None);
+            self.add_point(name, Answer::Passed, None);
         } else {
-            self.add_point(name, Verdict::Failed, Some(status.describe()));
+            self.add_point(name, Answer::Failed, Some(status.describe()));
         }
     }
 
@@ -677,9 +682,9 @@ impl<'a> Trial<'a> {
         &mut self,
         name: &'static str,
         side: Side,
-        command: Command,
+        command: Verb,
     ) -> Result<(), Halt> {
-        if self.interrupts.is_interrupted() {
+        if (self.is_interrupted)() {
             return Err(Halt);
         }
         match self.send_command(side, command) {
@@ -690,7 +695,7 @@ impl<'a> Trial<'a> {
         }
     }
 
-    fn send_command(&mut self, side: Side, command: Command) -> Status {
+    fn send_command(&mut self, side: Side, command: Verb) -> Status {
         self.send_request(side, &Request::Send(command))
     }
 
@@ -709,8 +714,8 @@ impl<'a> Trial<'a> {
                 self.attentions.append(&mut reading.attentions);
                 Ok(reading.state)
             }
-            Err(failure) => {
-                self.read_error = Some(failure.message);
+            Err(error) => {
+                self.read_error = Some(error.to_string());
                 Err(Halt)
             }
         }
@@ -724,7 +729,7 @@ impl<'a> Trial<'a> {
     /// Records a test result. After a failure, the remaining tests do not run.
     fn record_result(&mut self, name: &'static str, holds: bool, why: &str) -> Result<(), Halt> {
         if holds {
-            self.add_point(name, Verdict::Passed, None);
+            self.add_point(name, Answer::Passed, None);
             return Ok(());
         }
         self.halted_by = Some(name);
@@ -734,14 +739,14 @@ impl<'a> Trial<'a> {
             .is_some_and(|second| second.one_initiator);
         if one_initiator && needs_two_nexuses(name) {
             let why = format!("{why}, but {SAME_INITIATOR_NOTE}");
-            self.add_point(name, Verdict::NotProven, Some(why));
+            self.add_point(name, Answer::NotProven, Some(why));
         } else {
-            self.add_point(name, Verdict::Failed, Some(why.to_owned()));
+            self.add_point(name, Answer::Failed, Some(why.to_owned()));
         }
         Err(Halt)
     }
 
-    fn add_point(&mut self, name: &'static str, answer: Verdict, why: Option<String>) {
+    fn add_point(&mut self, name: &'static str, answer: Answer, why: Option<String>) {
         let claim = PERSISTENT_TESTS
             .iter()
             .chain(&SPC2_TESTS)
@@ -764,7 +769,7 @@ impl<'a> Trial<'a> {
                 "requires a second nexus: --second DISK, or --with HOST".to_owned()
             } else if *name == "abort-takes" && !self.abort {
                 "skipped because of --no-abort".to_owned()
-            } else if self.interrupts.is_interrupted() {
+            } else if (self.is_interrupted)() {
                 "interrupted".to_owned()
             } else if let Some(why) = &self.read_error {
                 why.clone()
@@ -773,7 +778,7 @@ impl<'a> Trial<'a> {
             } else {
                 "not supported by this disk or transport".to_owned()
             };
-            let point = Point::new(name, claim, Verdict::NotProven).because(why);
+            let point = Point::new(name, claim, Answer::NotProven).because(why);
             self.points.push(point);
         }
         self.note_missing_attention();
@@ -785,7 +790,7 @@ impl<'a> Trial<'a> {
         let preempted = self
             .points
             .iter()
-            .any(|point| point.name == "preempt-takes" && point.answer == Verdict::Passed);
+            .any(|point| point.name == "preempt-takes" && point.answer == Answer::Passed);
         let notified =
             self.attentions
                 .iter()
@@ -813,17 +818,38 @@ impl<'a> Trial<'a> {
     }
 }
 
+const fn preempt(key: Key, victim: Key, kind: ReservationType, abort: bool) -> Verb {
+    Verb::Preempt {
+        key,
+        victim: Some(victim),
+        kind,
+        abort,
+    }
+}
+
+/// Returns whether all paths share their registrations. A sound single path has no such point.
+fn paths_point(session: &DiskSession, found: &PathFindings) -> Option<Point> {
+    let claim = "a key that is registered through any path is read back through every path";
+    let point = |answer| Point::new("paths-agree", claim, answer);
+    if let Some(defect) = found.defects.iter().find(|one| **one != Defect::NoAptpl) {
+        return Some(point(Answer::Failed).because(format!("the disk {defect}")));
+    }
+    if let Some(path) = found.untested.first() {
+        return Some(point(Answer::NotProven).because(path.to_string()));
+    }
+    if let Some(remark) = session.disk.unopened_paths.first() {
+        return Some(point(Answer::NotProven).because(remark));
+    }
+    (session.disk.paths.len() > 1).then(|| point(Answer::Passed))
+}
+
 /// Leaves a registration and a reservation with APTPL on the disk. A later check looks for them
 /// after a power cycle.
-pub(super) fn leave_power_cycle_mark(session: &mut Session) -> Result<Key, Failure> {
+pub fn leave_power_cycle_mark(session: &mut DiskSession) -> Result<Key, CommandError> {
     let state = session.read()?.state;
     let mark = temporary_key::unused_marker_key(&state);
-    keys::send(
-        session,
-        0,
-        temporary_key::register_verb(None, Some(mark), true),
-    )?;
+    session.send(0, &Verb::register(None, Some(mark), true))?;
     let kind = ReservationType::WriteExclusive;
-    keys::send(session, 0, Verb::Reserve { key: mark, kind })?;
+    session.send(0, &Verb::Reserve { key: mark, kind })?;
     Ok(mark)
 }

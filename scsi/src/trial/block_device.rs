@@ -10,7 +10,6 @@
 //!   abandoned.
 
 use super::io_outcome::IoOutcome;
-use nix::libc;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};

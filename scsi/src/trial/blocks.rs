@@ -2,58 +2,20 @@
 
 use super::block_device;
 use super::io_outcome::IoOutcome;
-use crate::common::exit::Failure;
-use crate::disk::session::{PathAttention, Session};
-use quorum_arbiter::block::content;
-use scsi::device::{Completion, Data};
-use scsi::procedures::busy;
-use scsi::procedures::transient::Transient;
-use scsi::reservation::Verb;
-use scsi::wire::cdb::{Access, BlockRange, Command};
-use scsi::wire::status::Status;
+use crate::device::{Completion, Data};
+use crate::procedures::busy;
+use crate::procedures::transient::Transient;
+use crate::session::{DiskSession, PathAttention};
+use crate::wire::cdb::{Access, BlockRange, Command};
+use crate::wire::status::Status;
 use std::ops::Range;
 
 /// Maximum size of one read, small enough for every adapter.
 const TRANSFER_BYTES_MAX: usize = 64 * 1024;
 
-/// The first and the last bytes of a disk, up to [`content::WINDOW_BYTES`] of each.
-pub(super) struct DiskEnds {
-    pub(super) head: Vec<u8>,
-    tail: Vec<u8>,
-    disk_bytes: u64,
-}
-
-impl DiskEnds {
-    /// Reads both ends of the disk.
-    pub(super) fn read(
-        session: &mut Session,
-        attentions: &mut Vec<PathAttention>,
-    ) -> Result<Self, IoOutcome> {
-        let block_bytes = block_bytes(session)?;
-        let count = session.disk.identity.block_count.unwrap_or(0);
-        let window = u64::try_from(content::WINDOW_BYTES.div_ceil(block_bytes)).unwrap_or(0);
-        Ok(Self {
-            head: read_range(session, 0..window.min(count), attentions)?,
-            tail: read_range(session, count.saturating_sub(window)..count, attentions)?,
-            disk_bytes: count.saturating_mul(u64::try_from(block_bytes).unwrap_or(0)),
-        })
-    }
-
-    /// Returns the kinds of content recognised in these bytes.
-    pub(super) fn recognised_content(&self) -> Vec<&'static str> {
-        content::describe_content(&self.head, &self.tail, self.disk_bytes)
-    }
-}
-
-/// Returns whether both ends of the disk have only zeros.
-pub(crate) fn has_blank_ends(session: &mut Session) -> Result<bool, Failure> {
-    let ends = DiskEnds::read(session, &mut Vec::new());
-    let ends = ends.map_err(|outcome| outcome.failure(session.name()))?;
-    Ok(!ends.head.is_empty() && ends.head.iter().chain(&ends.tail).all(|byte| *byte == 0))
-}
-
-fn read_range(
-    session: &mut Session,
+/// Reads any number of blocks through the first path.
+pub fn read_range(
+    session: &mut DiskSession,
     range: Range<u64>,
     attentions: &mut Vec<PathAttention>,
 ) -> Result<Vec<u8>, IoOutcome> {
@@ -70,13 +32,13 @@ fn read_range(
 
 /// Reads whole blocks.
 pub(super) fn read(
-    session: &mut Session,
+    session: &mut DiskSession,
     path: usize,
     lba: u64,
     blocks: u32,
     attentions: &mut Vec<PathAttention>,
 ) -> Result<Vec<u8>, IoOutcome> {
-    drain_path_attentions(session, path, attentions);
+    let _only_drains = session.drain_attentions(path, attentions);
     let block_bytes = block_bytes(session)?;
     let wanted = usize::try_from(blocks)
         .ok()
@@ -103,13 +65,13 @@ pub(super) fn read(
 
 /// Writes whole blocks. They may be in the disk's cache until [`flush`].
 pub(super) fn write(
-    session: &mut Session,
+    session: &mut DiskSession,
     path: usize,
     lba: u64,
     bytes: &[u8],
     attentions: &mut Vec<PathAttention>,
 ) -> IoOutcome {
-    drain_path_attentions(session, path, attentions);
+    let _only_drains = session.drain_attentions(path, attentions);
     let block_bytes = match block_bytes(session) {
         Ok(block_bytes) => block_bytes,
         Err(outcome) => return outcome,
@@ -128,7 +90,7 @@ pub(super) fn write(
 }
 
 /// Flushes the disk's write cache.
-pub(super) fn flush(session: &mut Session, path: usize) -> IoOutcome {
+pub(super) fn flush(session: &mut DiskSession, path: usize) -> IoOutcome {
     if fallback_block_device(session, path).is_some() {
         // The kernel already flushed after the write.
         return IoOutcome::Done;
@@ -142,7 +104,7 @@ pub(super) fn flush(session: &mut Session, path: usize) -> IoOutcome {
 }
 
 /// Returns the block device to use if the path does not support SCSI passthrough.
-fn fallback_block_device(session: &Session, path: usize) -> Option<String> {
+fn fallback_block_device(session: &DiskSession, path: usize) -> Option<String> {
     (!session.speaks_scsi()).then(|| session.disk.paths[path].name.clone())
 }
 
@@ -151,7 +113,8 @@ fn offset(lba: u64, block_bytes: usize) -> u64 {
     lba.saturating_mul(u64::try_from(block_bytes).unwrap_or(u64::MAX))
 }
 
-fn block_bytes(session: &Session) -> Result<usize, IoOutcome> {
+/// Returns the size of a block.
+pub fn block_bytes(session: &DiskSession) -> Result<usize, IoOutcome> {
     let reported = session.disk.identity.block_bytes;
     reported
         .and_then(|bytes| usize::try_from(bytes).ok())
@@ -160,7 +123,7 @@ fn block_bytes(session: &Session) -> Result<usize, IoOutcome> {
 }
 
 fn execute(
-    session: &mut Session,
+    session: &mut DiskSession,
     path: usize,
     command: &Command,
     mut data: Data<'_>,
@@ -191,10 +154,4 @@ fn execute(
         }
         Err(error) => IoOutcome::Failed(error.to_string()),
     }
-}
-
-/// Drains and records pending unit attentions, which would otherwise make the next command fail.
-fn drain_path_attentions(session: &mut Session, path: usize, attentions: &mut Vec<PathAttention>) {
-    let exchange = session.perform(path, &Verb::TestUnitReady);
-    session.collect_attentions(path, &exchange, attentions);
 }

@@ -1,27 +1,14 @@
-//! Chooses the reservation type and the barrier of a takeover.
+//! Chooses the reservation type and the commands of a takeover.
 //!
 //! The arbiter and `qctl disk check` both call these functions, so the check tests what a takeover
 //! sends.
-//!
-//! | LUN reset | the disk was taken by | barrier |
-//! |---|---|---|
-//! | works | any method | the reset |
-//! | missing or failing | PREEMPT AND ABORT | the abort |
-//! | missing or failing | PREEMPT | none: the win is abandoned |
-//! | missing or failing | RESERVE, or it was already held | only the settle time |
-//!
-//! The last row requires a disk that has PREEMPT AND ABORT, so that the next takeover has a barrier
-//! and the last one has had it.
 
-use super::BarrierKind;
-use scsi::procedures::admission::arbitration_type;
-use scsi::reservation::{Answer, Capabilities, Refusal, ReservationType, Support, Verb};
+use super::admission::arbitration_type;
+use crate::reservation::{Answer, Capabilities, Refusal, ReservationType, Support};
+use crate::wire::sense::key;
 
 /// Number of attempts after which a LUN reset is considered impossible.
 const RESET_TRIES_MAX: u32 = 3;
-
-/// The sense key of a target port or disk that is currently unavailable.
-pub(super) const SENSE_KEY_NOT_READY: u8 = 2;
 
 /// The additional sense code INVALID FIELD IN PARAMETER LIST.
 const ASC_BAD_PARAMETER: u8 = 0x26;
@@ -65,61 +52,15 @@ pub fn tries_abort(can: &Capabilities, is_allowed: bool) -> bool {
 #[must_use]
 pub const fn refuses_abort(answer: &Answer) -> bool {
     matches!(answer, Answer::Unsupported)
-        || matches!(answer, Answer::Refused(Refusal::Sense(why)) if why.key != SENSE_KEY_NOT_READY)
+        || matches!(answer, Answer::Refused(Refusal::Sense(why)) if why.key != key::NOT_READY)
 }
 
 /// Returns whether this answer to PREEMPT AND ABORT of an unused key shows that the disk has the
 /// command. The standard's answer is a conflict, but any objection to the key itself will do.
-pub(super) const fn knows_abort(answer: &Answer) -> bool {
+#[must_use]
+pub const fn knows_abort(answer: &Answer) -> bool {
     matches!(answer, Answer::Done(_) | Answer::Conflict { .. })
         || matches!(answer, Answer::Refused(Refusal::Sense(why)) if why.asc == ASC_BAD_PARAMETER)
-}
-
-/// How a node obtained the reservation.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum TakeMethod {
-    /// PREEMPT AND ABORT of the holder.
-    Aborted,
-    /// PREEMPT of the holder.
-    Preempted,
-    /// RESERVE of a disk without a holder.
-    Reserved,
-    /// The node was already the holder, because it restarted or because the response to its PREEMPT
-    /// or RESERVE was lost.
-    FoundHolding,
-}
-
-impl TakeMethod {
-    /// Classifies a take command.
-    #[must_use]
-    pub const fn of(take: &Verb) -> Self {
-        if let Verb::Preempt { abort, .. } = take {
-            Self::preempting(*abort)
-        } else {
-            Self::Reserved
-        }
-    }
-
-    /// Returns the method of a PREEMPT, with or without an abort.
-    #[must_use]
-    pub const fn preempting(abort: bool) -> Self {
-        if abort {
-            Self::Aborted
-        } else {
-            Self::Preempted
-        }
-    }
-
-    /// Returns the barrier on a disk that cannot be reset, or `None` if the win must be abandoned.
-    #[must_use]
-    pub const fn barrier_without_reset(self, can: &Capabilities) -> Option<BarrierKind> {
-        match self {
-            Self::Aborted if can.host_registration => Some(BarrierKind::Nvme),
-            Self::Aborted => Some(BarrierKind::Abort),
-            Self::Preempted => None,
-            Self::Reserved | Self::FoundHolding => Some(BarrierKind::SettleOnly),
-        }
-    }
 }
 
 /// What follows an attempt to reset the LUN.
@@ -129,7 +70,7 @@ pub enum AfterReset {
     Done,
     /// The reset is sent again.
     Again,
-    /// The disk cannot be reset, so [`TakeMethod::barrier_without_reset`] applies.
+    /// The disk cannot be reset, so the takeover needs another barrier.
     FallBack,
 }
 

@@ -7,13 +7,13 @@
 //!   for an intruder's;
 //! * removing the key restores the APTPL setting.
 
-use super::admission::{TEMPORARY_KEY_PREFIX, unused_key_with_prefix};
-use crate::host::now;
-use scsi::disk::Path;
-use scsi::procedures::{is_rejected_request, read_capabilities, read_state, send};
-use scsi::reservation::{Answer, Key, RegisterOptions, Support, Verb};
+#![expect(clippy::disallowed_methods, reason = "it measures real time")]
+
+use super::{is_rejected_request, read_capabilities, read_state, send, temporary_key};
+use crate::disk::Path;
+use crate::reservation::{Answer, Key, Support, Verb};
 use std::slice;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Number of changes that are timed on each path. Their median counts, so one stall does not.
 const SAMPLES: usize = 5;
@@ -34,26 +34,16 @@ fn time_path(path: &mut [Path], timeout: Duration) -> Option<Duration> {
         return None;
     }
     // A disk need not store a change that changes nothing, so two keys alternate.
-    let first = unused_key_with_prefix(TEMPORARY_KEY_PREFIX, &state);
+    let first = temporary_key::unused_key(&state);
     let keys = [first, Key::new(first.get() ^ 1)?];
-    let mut register = |existing, new, aptpl| {
-        let options = RegisterOptions {
-            aptpl,
-            ..RegisterOptions::default()
-        };
-        let verb = Verb::Register {
-            existing,
-            new,
-            options,
-        };
-        send(path, 0, &verb, timeout)
-    };
+    let mut register =
+        |existing, new, aptpl| send(path, 0, &Verb::register(existing, new, aptpl), timeout);
     let (mut samples, mut aptpl) = (Vec::new(), can.aptpl_capable != Support::No);
     let (mut registered, mut in_doubt) = (None, None);
     while samples.len() < SAMPLES {
-        let (new, began) = (Some(keys[samples.len() % 2]), now());
+        let (new, began) = (Some(keys[samples.len() % 2]), Instant::now());
         let answer = register(registered, new, aptpl);
-        let took = now().saturating_since(began);
+        let took = began.elapsed();
         if matches!(answer, Answer::Done(_)) {
             registered = new;
             samples.push(took);

@@ -1,27 +1,22 @@
-//! Finds and removes test keys: the keys that a disk check creates with [`temporary_key`].
+//! Finds and removes keys, by default the [test keys](crate::procedures::temporary_key).
 
-use crate::common::exit::Failure;
-use crate::disk::session::Session;
-use crate::disk::temporary_key::{self, register_verb, unused_key};
-use scsi::procedures::own::Attribution;
-use scsi::reservation::{Key, PersistentState, ReservationType, Verb};
-
-fn is_test_key(key: Key) -> bool {
-    temporary_key::is_marker_key(key) || temporary_key::is_temporary(key)
-}
+use super::{CommandError, DiskSession};
+use crate::procedures::own::Attribution;
+use crate::procedures::temporary_key::{is_test_key, unused_key};
+use crate::reservation::{Key, PersistentState, ReservationType, Verb};
 
 /// Removes all test keys: unregisters this host's keys and preempts those of other nexuses. Returns
 /// the keys that remain. `aptpl` is the APTPL setting that the disk should have afterwards.
-pub(super) fn clean_up(session: &mut Session, aptpl: bool) -> Result<Vec<Key>, Failure> {
+pub fn clean_up(session: &mut DiskSession, aptpl: bool) -> Result<Vec<Key>, CommandError> {
     remove_matching(session, aptpl, &is_test_key)
 }
 
 /// Like [`clean_up`], for the keys that `matches` selects.
-pub(crate) fn remove_matching(
-    session: &mut Session,
+pub fn remove_matching(
+    session: &mut DiskSession,
     aptpl: bool,
     matches: &dyn Fn(Key) -> bool,
-) -> Result<Vec<Key>, Failure> {
+) -> Result<Vec<Key>, CommandError> {
     unregister_matching(session, aptpl, matches)?;
     let state = session.read()?.state;
     let mut others: Vec<Key> = matching_keys(&state, matches);
@@ -29,7 +24,7 @@ pub(crate) fn remove_matching(
         return Ok(others);
     }
     let key = unused_key(&state);
-    send(session, 0, register_verb(None, Some(key), aptpl))?;
+    session.send(0, &Verb::register(None, Some(key), aptpl))?;
     others.sort_unstable();
     others.dedup();
     for victim in others {
@@ -46,20 +41,20 @@ pub(crate) fn remove_matching(
         // remaining keys are read below.
         let _read_below = session.perform(0, &preempt);
     }
-    send(session, 0, register_verb(Some(key), None, aptpl))?;
+    session.send(0, &Verb::register(Some(key), None, aptpl))?;
     Ok(matching_keys(&session.read()?.state, matches))
 }
 
 /// Unregisters every path of this host that has a test key.
-pub(super) fn unregister_own(session: &mut Session, aptpl: bool) -> Result<(), Failure> {
+pub fn unregister_own(session: &mut DiskSession, aptpl: bool) -> Result<(), CommandError> {
     unregister_matching(session, aptpl, &is_test_key)
 }
 
 fn unregister_matching(
-    session: &mut Session,
+    session: &mut DiskSession,
     aptpl: bool,
     matches: &dyn Fn(Key) -> bool,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     let reading = session.read()?;
     let mut mine = Vec::new();
     let mut unattributed = Vec::new();
@@ -71,7 +66,7 @@ fn unregister_matching(
         }
     }
     for (path, key) in mine {
-        send(session, path, register_verb(Some(key), None, aptpl))?;
+        session.send(path, &Verb::register(Some(key), None, aptpl))?;
     }
     // The disk does not report who registered these keys, so try to unregister each one. For
     // another host's key, the attempt only causes a reservation conflict.
@@ -79,14 +74,14 @@ fn unregister_matching(
     unattributed.dedup();
     for key in unattributed {
         for path in session.working_paths() {
-            drop(send(session, path, register_verb(Some(key), None, aptpl)));
+            drop(session.send(path, &Verb::register(Some(key), None, aptpl)));
         }
     }
     Ok(())
 }
 
 /// Returns the registered test keys.
-pub(super) fn test_keys(state: &PersistentState) -> Vec<Key> {
+pub fn test_keys(state: &PersistentState) -> Vec<Key> {
     matching_keys(state, &is_test_key)
 }
 
@@ -97,18 +92,4 @@ fn matching_keys(state: &PersistentState, matches: &dyn Fn(Key) -> bool) -> Vec<
         .map(|entry| entry.key)
         .filter(|key| matches(*key))
         .collect()
-}
-
-/// Sends one command, and fails if the disk refuses it.
-pub(crate) fn send(session: &mut Session, path: usize, verb: Verb) -> Result<(), Failure> {
-    // Releasing the reservation through one path raises a unit attention on the other paths.
-    let drained = session.perform(path, &Verb::TestUnitReady);
-    let mut attentions = Vec::new();
-    session.collect_attentions(path, &drained, &mut attentions);
-    session.carry_over_attentions(attentions);
-    let answer = session.perform(path, &verb).answer;
-    match Failure::from_answer(&verb, &answer, session.name()) {
-        None => Ok(()),
-        Some(failure) => Err(failure),
-    }
 }

@@ -2,14 +2,13 @@
 //! encode the keys in that response wrongly.
 
 use super::point::{Answer, Point};
-use crate::common::args;
-use crate::disk::session::Session;
-use scsi::device::Data;
-use scsi::reservation::Key;
-use scsi::wire::ParameterError;
-use scsi::wire::cdb::{Command, PrInAction};
-use scsi::wire::persistent_in::{FIRST_ALLOCATION, RegisteredKeys, next_allocation};
-use scsi::wire::status::Status;
+use crate::device::Data;
+use crate::reservation::{Key, format_key_list};
+use crate::session::DiskSession;
+use crate::wire::ParameterError;
+use crate::wire::cdb::{Command, PrInAction};
+use crate::wire::persistent_in::{FIRST_ALLOCATION, RegisteredKeys, next_allocation};
+use crate::wire::status::Status;
 
 const NAME: &str = "keys-agree";
 const TEST_REQUIREMENT: &str = "READ KEYS and READ FULL STATUS list the same keys";
@@ -20,7 +19,7 @@ const ROUNDS: usize = 3;
 
 /// Compares the key lists from READ KEYS and READ FULL STATUS. Returns `None` if the disk has no
 /// registration or supports only one of the two commands.
-pub(super) fn compare(session: &mut Session) -> Option<Point> {
+pub fn compare(session: &mut DiskSession) -> Option<Point> {
     if !session.speaks_scsi() {
         return None;
     }
@@ -46,8 +45,8 @@ pub(super) fn compare(session: &mut Session) -> Option<Point> {
         }
         let why = format!(
             "READ KEYS: [{}]; READ FULL STATUS: [{}]",
-            args::format_key_list(&keys),
-            args::format_key_list(&full)
+            format_key_list(&keys),
+            format_key_list(&full)
         );
         point = Some(Point::new(NAME, TEST_REQUIREMENT, Answer::Failed).because(why));
     }
@@ -61,7 +60,7 @@ fn distinct(mut keys: Vec<Key>) -> Vec<Key> {
 }
 
 /// Starts with a small buffer, because some targets and hypervisors fail or stall on a large one.
-fn read_keys(session: &mut Session) -> Option<RegisteredKeys> {
+fn read_keys(session: &mut DiskSession) -> Option<RegisteredKeys> {
     let timeout = session.timeout();
     let device = session.disk.paths[0].device.as_mut()?;
     let mut allocation_length = FIRST_ALLOCATION;

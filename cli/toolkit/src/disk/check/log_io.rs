@@ -1,27 +1,10 @@
-//! Reports the admission test of `cluster create` as points of a check.
+//! Tests whether the log's block layer can use the disk.
 
-use super::point::{Answer, Point};
 use crate::disk::session::Session;
 use qlog::Storage;
 use quorum_arbiter::lun::{Lun, READ_BYTES_MAX, TRANSFER_BYTES_MAX};
-use scsi::procedures::admission::{Defect, PathFindings};
+use scsi::trial::{Answer, Point};
 use std::io;
-
-/// Returns whether all paths share their registrations. A sound single path has no such point.
-pub(super) fn paths_point(session: &Session, found: &PathFindings) -> Option<Point> {
-    let claim = "a key that is registered through any path is read back through every path";
-    let point = |answer| Point::new("paths-agree", claim, answer);
-    if let Some(defect) = found.defects.iter().find(|one| **one != Defect::NoAptpl) {
-        return Some(point(Answer::Failed).because(format!("the disk {defect}")));
-    }
-    if let Some(path) = found.untested.first() {
-        return Some(point(Answer::NotProven).because(path.to_string()));
-    }
-    if let Some(remark) = session.disk.unopened_paths.first() {
-        return Some(point(Answer::NotProven).because(remark));
-    }
-    (session.disk.paths.len() > 1).then(|| point(Answer::Passed))
-}
 
 /// Returns a point if the log's block layer cannot use the disk. If `rewritten` names a block, the
 /// area around it is written with its own content. The session cannot read blocks afterwards.
