@@ -3,6 +3,7 @@
 //! The disk refuses READ CAPACITY while another nexus holds an SPC-2 reservation. The size then
 //! stays unknown, which is not an error.
 
+use scsi::device::attentions::drain_command;
 use scsi::device::{Data, Device};
 use scsi::session::DiskSession;
 use scsi::wire::capacity::{ALLOCATION_LENGTH_16, Capacity10, Capacity16};
@@ -10,7 +11,7 @@ use scsi::wire::cdb::Command;
 use scsi::wire::status::Status;
 use std::time::Duration;
 
-/// Number of attempts. The first may return a pending unit attention instead of the data.
+/// Number of attempts. The first may find the disk busy.
 const ATTEMPTS: usize = 2;
 
 /// Fills in the disk's size, if it is unknown, from the first path that reports it.
@@ -54,7 +55,7 @@ fn read_data(
     let cdb = command.cdb();
     (0..ATTEMPTS).find_map(|_| {
         let mut data = vec![0; buffer_len];
-        let done = device.execute(&cdb, Data::In(&mut data), timeout).ok()?;
+        let done = drain_command(|| device.execute(&cdb, Data::In(&mut data), timeout)).ok()?;
         data.truncate(done.transferred);
         (done.status == Status::GOOD).then_some(data)
     })
