@@ -1,6 +1,6 @@
 //! Leads from the kernel's mount tables, which `scsi` reads, to the mounts and namespaces.
 
-pub use scsi::host::mounts::{Mount, Table};
+pub use scsi::host::mounts::{Mount, MountChanges, Table};
 
 use crate::mount_calls::mount_id;
 use nix::errno::Errno;

@@ -3,8 +3,13 @@
 //! A table is read as bytes, because any user can give a mount point a name that is not UTF-8. An
 //! error means that the mounts are unknown, and never that there are none.
 
+use nix::fcntl::{OFlag, openat};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::stat::Mode;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
+use std::io::Read;
+use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -126,6 +131,18 @@ impl Table {
         }
     }
 
+    /// Reads the table of the process or thread whose directory in `/proc` is open. That works in a
+    /// namespace without `/proc` too.
+    ///
+    /// # Errors
+    /// The table cannot be read.
+    pub fn in_directory(process: &fs::File) -> io::Result<Self> {
+        let (flags, mut bytes) = (OFlag::O_RDONLY | OFlag::O_CLOEXEC, Vec::new());
+        fs::File::from(openat(process, "mountinfo", flags, Mode::empty())?)
+            .read_to_end(&mut bytes)?;
+        Ok(Self::parse(bytes))
+    }
+
     fn read(process: &str) -> io::Result<Self> {
         Self::read_below(Path::new("/proc"), process)
     }
@@ -188,8 +205,29 @@ impl Table {
     }
 }
 
+/// Detects changes of this host's mount table.
+#[derive(Debug)]
+pub struct MountChanges(Option<fs::File>);
+
+impl MountChanges {
+    /// Starts to watch. Without `/proc`, no change is ever reported.
+    #[must_use]
+    pub fn watch() -> Self {
+        Self(fs::File::open("/proc/self/mountinfo").ok())
+    }
+
+    /// Returns whether the table has changed since the last call. Does not block.
+    pub fn take(&mut self) -> bool {
+        self.0.as_ref().is_some_and(|file| {
+            let mut watched = [PollFd::new(file.as_fd(), PollFlags::POLLPRI)];
+            poll(&mut watched, PollTimeout::ZERO) != Ok(0)
+        })
+    }
+}
+
 /// Undoes the kernel's escaping of space, tab, newline and backslash as `\` and three octal digits.
-pub(crate) fn unescape(mut rest: &[u8]) -> PathBuf {
+#[must_use]
+pub fn unescape(mut rest: &[u8]) -> PathBuf {
     let mut bytes = Vec::with_capacity(rest.len());
     while let Some((first, after)) = rest.split_first() {
         let digits = after
@@ -271,5 +309,11 @@ a - b
         assert_eq!(found, [40, 42, 43, 36]);
         let circle = Table::parse("1 2 0:1 / /a rw - a b rw\n2 1 0:1 / /b rw - a b rw\n");
         assert_eq!(circle.select_with_submounts(|_| true).len(), 2);
+    }
+
+    #[test]
+    fn a_table_is_read_through_an_open_directory() {
+        let table = Table::in_directory(&std::fs::File::open("/proc/thread-self").unwrap());
+        assert!(table.unwrap().at(Path::new("/proc")).is_some());
     }
 }

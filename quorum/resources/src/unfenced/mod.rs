@@ -36,7 +36,7 @@ mod writers;
 pub use draining::{DrainControl, drain_all, drain_storage, is_drained};
 pub use flush::start_flush;
 pub use gate::Gate;
-pub use mounts::{MountChanges, local_paths};
+pub use mounts::local_paths;
 pub use record::{Locations, Record};
 pub use silencing::silence;
 pub use writers::{ExposedWrites, exposed_writes};

@@ -2,10 +2,8 @@
 
 use super::record::Locations;
 use super::servers::{Destination, endpoint, option};
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use quorum_host::mounts::{Mount, Table};
 use serde::{Deserialize, Serialize};
-use std::os::fd::AsFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -100,25 +98,6 @@ impl Volume {
 
     pub(super) const fn is_remote(&self) -> bool {
         matches!(self.medium, Medium::Nfs(_) | Medium::OtherNetwork)
-    }
-}
-
-/// Detects changes of this host's mount table.
-pub struct MountChanges(Option<fs::File>);
-
-impl MountChanges {
-    /// Starts to watch. Without `/proc`, no change is ever reported.
-    #[must_use]
-    pub fn watch() -> Self {
-        Self(fs::File::open("/proc/self/mountinfo").ok())
-    }
-
-    /// Returns whether the table has changed since the last call. Does not block.
-    pub fn take(&mut self) -> bool {
-        self.0.as_ref().is_some_and(|file| {
-            let mut watched = [PollFd::new(file.as_fd(), PollFlags::POLLPRI)];
-            poll(&mut watched, PollTimeout::ZERO) != Ok(0)
-        })
     }
 }
 

@@ -34,10 +34,10 @@ use quorum_host::in_use;
 use quorum_host::mounts::{Mount, Table, other_namespaces};
 use quorum_host::pinned::{pin_mount_point, unmount_at};
 use quorum_host::proc::{describe_process, pids};
-use rustix::fs::{Mode, OFlags, openat, syncfs};
+use rustix::fs::syncfs;
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
@@ -366,13 +366,7 @@ fn unmount_in_namespace(process: u32, file_system: u64) -> io::Result<RemainingM
         let own = File::open("/proc/thread-self")?;
         unshare(CloneFlags::CLONE_FS)?;
         setns(namespace, CloneFlags::CLONE_NEWNS)?;
-        let mounted = || {
-            let flags = OFlags::RDONLY | OFlags::CLOEXEC;
-            let mut bytes = Vec::new();
-            let mut file = File::from(openat(&own, "mountinfo", flags, Mode::empty())?);
-            file.read_to_end(&mut bytes)?;
-            io::Result::Ok(Table::parse(bytes))
-        };
+        let mounted = || Table::in_directory(&own);
         let mut refused = false;
         for mount in mounted()?.select_with_submounts(|mount| mount.file_system == file_system) {
             let unmounted = unmount_from_within(&mount.at);

@@ -2,6 +2,7 @@
 //! (systemd.mount(5)).
 
 use super::read_lossy;
+use scsi::host::mounts::unescape;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -33,7 +34,8 @@ pub(super) fn parse(text: &str) -> Vec<Mount> {
     text.lines()
         .filter(is_entry)
         .filter_map(|line| {
-            let mut fields = line.split_whitespace().map(decode_octal_escapes);
+            let decode = |field: &str| unescape(field.as_bytes()).display().to_string();
+            let mut fields = line.split_whitespace().map(decode);
             let (source, mount_point) = (fields.next()?, fields.next()?);
             let options = fields.nth(1).unwrap_or_default();
             let has = |wanted: &str| options.split(',').any(|option| option == wanted);
@@ -46,26 +48,6 @@ pub(super) fn parse(text: &str) -> Vec<Mount> {
             })
         })
         .collect()
-}
-
-/// Decodes the octal escapes that stand for field separators.
-fn decode_octal_escapes(field: &str) -> String {
-    let mut bytes = Vec::with_capacity(field.len());
-    let mut rest = field.as_bytes();
-    while let Some((&first, others)) = rest.split_first() {
-        let escaped = others
-            .get(..3)
-            .filter(|_| first == b'\\')
-            .and_then(|digits| std::str::from_utf8(digits).ok())
-            .and_then(|digits| u8::from_str_radix(digits, 8).ok());
-        bytes.push(escaped.unwrap_or(first));
-        rest = if escaped.is_some() {
-            &others[3..]
-        } else {
-            others
-        };
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 /// Returns the device node for a mount source.
