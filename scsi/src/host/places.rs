@@ -4,9 +4,9 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 /// Permits reservation commands through SG_IO.
-const CAP_SYS_RAWIO: u32 = 17;
+pub(crate) const CAP_SYS_RAWIO: u32 = 17;
 /// Permits them through `IOC_PR_*` and NVMe.
-const CAP_SYS_ADMIN: u32 = 21;
+pub(crate) const CAP_SYS_ADMIN: u32 = 21;
 
 /// The environment variable that confines a program to the directory of a simulated host.
 pub const HOST_FILES: &str = "QCTL_HOST_FILES";
@@ -78,12 +78,16 @@ pub fn dir_from_variable(name: &str, environment: Environment<'_>) -> Option<Pat
 /// Returns whether this process has the capability with this number.
 #[must_use]
 pub fn has_capability(bit: u32) -> bool {
-    let Ok(status) = std::fs::read_to_string("/proc/self/status") else {
-        return false;
-    };
-    status
+    effective_capabilities(Path::new("/proc")) >> bit & 1 == 1
+}
+
+/// Returns this process's capabilities as a mask, or none if the procfs at `proc` lacks them.
+pub(crate) fn effective_capabilities(proc: &Path) -> u64 {
+    // The file has the name of the process, which need not be UTF-8.
+    let status = std::fs::read(proc.join("self/status")).unwrap_or_default();
+    String::from_utf8_lossy(&status)
         .lines()
         .find_map(|line| line.strip_prefix("CapEff:"))
         .and_then(|set| u64::from_str_radix(set.trim(), 16).ok())
-        .is_some_and(|set| set >> bit & 1 == 1)
+        .unwrap_or(0)
 }

@@ -1,11 +1,7 @@
 //! What this process may do: its effective capabilities, from procfs.
 
-use super::sysfs::{self, Roots};
-
-/// `CAP_SYS_RAWIO` of `<linux/capability.h>`.
-const SYS_RAWIO: u32 = 17;
-/// `CAP_SYS_ADMIN`.
-const SYS_ADMIN: u32 = 21;
+use super::sysfs::Roots;
+use crate::host::places::{CAP_SYS_ADMIN, CAP_SYS_RAWIO, effective_capabilities};
 
 /// The capabilities that disk operations require.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -21,15 +17,10 @@ impl Privileges {
     /// Returns this process's capabilities. Assumes none if procfs does not report them.
     #[must_use]
     pub fn of_this_process(roots: &Roots) -> Self {
-        let status = sysfs::read_table(&roots.proc.join("self/status")).unwrap_or_default();
-        let effective = status
-            .lines()
-            .find_map(|line| line.strip_prefix("CapEff:"))
-            .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
-            .unwrap_or(0);
+        let effective = effective_capabilities(&roots.proc);
         Self {
-            sys_rawio: effective >> SYS_RAWIO & 1 == 1,
-            sys_admin: effective >> SYS_ADMIN & 1 == 1,
+            sys_rawio: effective >> CAP_SYS_RAWIO & 1 == 1,
+            sys_admin: effective >> CAP_SYS_ADMIN & 1 == 1,
         }
     }
 }

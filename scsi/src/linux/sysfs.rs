@@ -9,8 +9,6 @@ use std::path::{Path, PathBuf};
 
 /// Maximum size of a sysfs attribute in bytes, including VPD pages.
 const ATTRIBUTE_BYTES_MAX: u64 = 4096;
-/// Maximum size of a procfs table in bytes, enough for the mounts of very many containers.
-const TABLE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 
 /// The mount points of the kernel's file systems.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -50,26 +48,15 @@ impl Roots {
     }
 }
 
-/// Reads at most `limit` bytes of a file.
-fn read_bytes_up_to(path: &Path, limit: u64) -> Option<Vec<u8>> {
+/// The bytes of an attribute.
+pub(super) fn read_bytes(path: &Path) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     fs::File::open(path)
         .ok()?
-        .take(limit)
+        .take(ATTRIBUTE_BYTES_MAX)
         .read_to_end(&mut bytes)
         .ok()?;
     Some(bytes)
-}
-
-/// The bytes of an attribute.
-pub(super) fn read_bytes(path: &Path) -> Option<Vec<u8>> {
-    read_bytes_up_to(path, ATTRIBUTE_BYTES_MAX)
-}
-
-/// Reads a procfs table as text, replacing invalid UTF-8.
-pub(super) fn read_table(path: &Path) -> Option<String> {
-    read_bytes_up_to(path, TABLE_BYTES_MAX)
-        .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// The text of an attribute without padding; `None` when it is empty.

@@ -781,7 +781,7 @@ fn the_effective_capabilities_are_read_and_none_are_assumed() {
     );
     tree.file(
         "proc/self/status",
-        "Name:\tx\nCapPrm:\tffff\nCapEff:\t0000000000020000\n",
+        b"Name:\tcaf\xe9\nCapPrm:\tffff\nCapEff:\t0000000000020000\n",
     );
     assert_eq!(
         Privileges::of_this_process(&tree.roots()),
