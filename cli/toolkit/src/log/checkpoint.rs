@@ -5,7 +5,7 @@ use super::location::{self, Location};
 use super::{failure, view};
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
-use crate::common::output::{HEADING_STYLE, HEALTHY_STYLE, Report};
+use crate::common::output::{HEALTHY_STYLE, Report};
 use crate::common::words::quoted;
 use qlog::Lsn;
 use qlog::inspect::{Chunks, Content, ContentSelector, extract, inspect};
@@ -194,12 +194,7 @@ impl Report for ListReport {
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        let name = self.place.path.display();
-        writeln!(
-            page,
-            "{HEADING_STYLE}{name}{HEADING_STYLE:#}  {}",
-            self.place.describe()
-        )?;
+        self.place.write_heading(page)?;
         if self.contents.is_empty() {
             writeln!(page, "no checkpoints or objects have been stored yet")?;
         }

@@ -3,6 +3,7 @@
 use super::{failure, unit};
 use crate::common::Context;
 use crate::common::exit::Failure;
+use crate::common::output::HEADING_STYLE;
 use crate::disk::opening;
 use qlog::storage::{FileStorage, Mapped};
 use qlog::{Aligned, Storage};
@@ -29,6 +30,12 @@ pub(crate) struct Location {
 }
 
 impl Location {
+    /// Writes the first line of a report.
+    pub(super) fn write_heading(&self, page: &mut dyn io::Write) -> io::Result<()> {
+        let (name, what) = (self.path.display(), self.describe());
+        writeln!(page, "{HEADING_STYLE}{name}{HEADING_STYLE:#}  {what}")
+    }
+
     pub(super) fn describe(&self) -> String {
         let what = if self.is_unit {
             "a logical unit"

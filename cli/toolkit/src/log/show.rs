@@ -7,7 +7,7 @@ use super::structures::{Log, Superblock};
 use super::view::{self, Verdict};
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
-use crate::common::output::{ERROR_STYLE, HEADING_STYLE, Report};
+use crate::common::output::{ERROR_STYLE, Report};
 use qlog::inspect::{Inspection, inspect};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -95,12 +95,7 @@ impl Report for ShowReport {
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
         let inspection = &self.inspection;
-        let name = self.place.path.display();
-        writeln!(
-            page,
-            "{HEADING_STYLE}{name}{HEADING_STYLE:#}  {}",
-            self.place.describe()
-        )?;
+        self.place.write_heading(page)?;
         if let Some(log) = &inspection.log {
             view::write_log_description(page, log)?;
         }

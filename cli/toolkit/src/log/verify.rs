@@ -7,7 +7,7 @@ use super::progress::Bar;
 use super::view::{self, Verdict};
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
-use crate::common::output::{HEADING_STYLE, HEALTHY_STYLE, Report};
+use crate::common::output::{HEALTHY_STYLE, Report};
 use qlog::Storage;
 use qlog::inspect::{Inspection, Part, inspect};
 use schemars::JsonSchema;
@@ -137,12 +137,7 @@ impl Report for VerifyReport {
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        let name = self.place.path.display();
-        writeln!(
-            page,
-            "{HEADING_STYLE}{name}{HEADING_STYLE:#}  {}",
-            self.place.describe()
-        )?;
+        self.place.write_heading(page)?;
         let copies = &self.inspection.superblocks;
         let good = copies.iter().filter(|copy| copy.health.is_good()).count();
         writeln!(

@@ -20,6 +20,7 @@ use super::protocol::Refusal;
 use crate::kinds::Place;
 use quorum_arbiter::keeper::Cgroup;
 use quorum_arbiter::keeper::family::Family;
+use quorum_host::files::with_suffix;
 use scsi::host::files::{Readers, open_for, write_public};
 use serde::{Deserialize, Serialize};
 use std::fs::{
@@ -245,14 +246,6 @@ fn unless_missing<T>(opened: io::Result<T>) -> io::Result<Option<T>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(Some),
     }
-}
-
-/// Returns the socket's path with a suffix.
-fn with_suffix(socket: &Path, what: &str) -> PathBuf {
-    let mut name = socket.as_os_str().to_owned();
-    name.push(".");
-    name.push(what);
-    PathBuf::from(name)
 }
 
 /// Creates and locks a file. The descriptor is read-only, because commands of any user inherit it,

@@ -12,7 +12,6 @@ use crate::iscsi::os;
 use crate::logical_unit::{
     BLOCK_BYTES, Config, IMAGE_BYTES_MAX, ImageError, LogicalUnit, Media, MediaError, SERIAL_MAX,
 };
-use std::ffi::{OsStr, OsString};
 use std::fs::{File, TryLockError};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::FileExt as _;
@@ -97,7 +96,7 @@ impl FileStore {
             Err(TryLockError::Error(why)) => return Err(io(why)),
         }
         let is = file.metadata().map_err(io)?.len();
-        let [state, serial] = ["aptpl", "serial"].map(|suffix| with_suffix(path, suffix));
+        let [state, serial] = ["aptpl", "serial"].map(|suffix| path.with_added_extension(suffix));
         match (is, size) {
             (0, Some(asked)) if is_valid_size(asked) => {
                 // Sync the new file. Otherwise a power cut could lose the file, together with
@@ -203,15 +202,9 @@ fn begin_unit(state: &Path, serial: &Path) -> io::Result<()> {
     replace(serial, format!("Q{number:016X}\n").as_bytes())
 }
 
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = OsString::from(path);
-    name.extend([".".as_ref(), OsStr::new(suffix)]);
-    name.into()
-}
-
 /// Replaces a file atomically and durably.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let new = with_suffix(path, "new");
+    let new = path.with_added_extension("new");
     let mut file = create_for(Readers::Everyone, &new)?;
     file.write_all(bytes)?;
     file.sync_all()?;
@@ -277,7 +270,7 @@ mod tests {
     fn remove(path: &Path) {
         std::fs::remove_file(path).unwrap();
         for suffix in ["aptpl", "serial"] {
-            drop(std::fs::remove_file(with_suffix(path, suffix)));
+            drop(std::fs::remove_file(path.with_added_extension(suffix)));
         }
     }
 
@@ -288,14 +281,14 @@ mod tests {
         let first = serial().unwrap().unwrap();
         assert_eq!(serial().unwrap().unwrap(), first);
 
-        std::fs::write(with_suffix(&path, "aptpl"), "of the old disk").unwrap();
+        std::fs::write(path.with_added_extension("aptpl"), "of the old disk").unwrap();
         std::fs::remove_file(&path).unwrap();
         assert_ne!(serial().unwrap().unwrap(), first);
-        assert!(!with_suffix(&path, "aptpl").exists());
+        assert!(!path.with_added_extension("aptpl").exists());
 
-        std::fs::write(with_suffix(&path, "serial"), "").unwrap();
+        std::fs::write(path.with_added_extension("serial"), "").unwrap();
         assert!(serial().is_err());
-        std::fs::remove_file(with_suffix(&path, "serial")).unwrap();
+        std::fs::remove_file(path.with_added_extension("serial")).unwrap();
         assert_eq!(serial().unwrap(), None);
         remove(&path);
     }
