@@ -8,6 +8,7 @@
 //! * [`aptpl`]: the APTPL bit of a REGISTER.
 //! * [`admission`], [`exclusion`]: the tests that a quorum disk must pass.
 //! * [`round_trip`]: how long the disk takes for a command.
+//! * [`wanted`]: the disk that another host asks for through ssh.
 //! * [`parallel`]: runs a job on many disks at once.
 //!
 //! Every other file or directory in this module implements one subcommand.
@@ -45,6 +46,7 @@ pub(crate) mod status;
 pub(crate) mod superblock;
 pub(crate) mod times;
 pub(crate) mod view;
+pub(crate) mod wanted;
 pub(crate) mod watch;
 
 use crate::common::Context;

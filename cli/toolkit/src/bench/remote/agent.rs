@@ -17,8 +17,7 @@ use crate::common::{Context, Global};
 use crate::contest::contender::each_line;
 use crate::contest::{Contest, ContestMessage};
 use crate::disk::condition::{Admission, Condition};
-use crate::disk::{list, opening};
-use scsi::disk::has_name;
+use crate::disk::{opening, wanted};
 use scsi::reservation::Key;
 use serde_json::{Value, json};
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -121,29 +120,13 @@ impl Agent {
     }
 
     fn open(&mut self, open: Open) -> Result<Opened, Failure> {
-        let wanted = open.wwid;
-        let not_seen = |message: String| {
-            let next =
-                "run `qctl disk list` on that host, and select one of its disks with --second";
-            Failure::new(Exit::NoSuch, message, next)
-        };
-        let name = open.name.or_else(|| {
-            let mut disks = list::whole_disks().into_iter();
-            let found = disks.find(|disk| has_name(&disk.identity, &wanted));
-            found.map(|disk| disk.name)
-        });
-        let name = name.ok_or_else(|| not_seen(format!("no disk has the WWID {wanted}")))?;
+        let name = wanted::find(open.name.as_deref(), &open.wwid)?.remove(0);
         opening::reject_missing_disk(&name)?;
         let mut global = self.global.clone();
         global.initiator = global.initiator.or(open.initiator);
         global.chap_file = global.chap_file.or(open.chap_file);
         let site = TestDisk::open_on_one_of_two_hosts(&name, REMOTE_NODE, &global)?;
-        let wwid = site.identity.wwid.as_deref().unwrap_or("none");
-        if !has_name(&site.identity, &wanted) {
-            return Err(not_seen(format!(
-                "{name} is not the same disk: its WWID is {wwid}, not {wanted}"
-            )));
-        }
+        wanted::verify(&name, &site.identity, &open.wwid)?;
         let mut session = site.inspect(&name)?;
         let condition = Condition::with_admission(&mut session, 0);
         let opened = Opened {

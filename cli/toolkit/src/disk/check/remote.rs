@@ -11,9 +11,8 @@ use crate::common::words::quoted;
 use crate::common::{Context, ssh};
 use crate::disk::aptpl::Aptpl;
 use crate::disk::session::{DiskArg, Session};
-use crate::disk::{capacity, guard, list, opening};
+use crate::disk::{capacity, guard, opening, wanted};
 use quorum_arbiter::setup::WWID_CURE;
-use scsi::disk::has_name;
 use scsi::trial::{Host, LocalHost, Request, Response};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -34,9 +33,6 @@ const STREAM_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// The request timeout, as a multiple of the command timeout.
 const COMMANDS_PER_REQUEST: u32 = 32;
-
-/// What [`Open`] has in place of the WWID of a disk without one.
-const NO_WWID: &str = "none";
 
 /// The first request.
 #[derive(Serialize, Deserialize)]
@@ -94,7 +90,7 @@ impl Remote {
         }
         let open = Open {
             name: name.map(str::to_owned),
-            wwid: wwid.unwrap_or(NO_WWID).to_owned(),
+            wwid: wwid.unwrap_or(wanted::NO_WWID).to_owned(),
             initiator: second::second_initiator_name(context),
             timeout: session.timeout(),
             lba: local.lba,
@@ -258,20 +254,7 @@ fn invalid(request: &impl Debug) -> Response {
 }
 
 fn open_disk(open: &Open, context: &mut Context) -> Result<(Session, Description), Failure> {
-    let mut names = match &open.name {
-        Some(name) => vec![name.clone()],
-        None => (list::whole_disks().into_iter())
-            .filter(|disk| has_name(&disk.identity, &open.wwid))
-            .map(|disk| disk.name)
-            .collect(),
-    };
-    let not_seen = |message| {
-        let next = "run `qctl disk list` on that host, and select one of its disks with --second";
-        Failure::new(Exit::NoSuch, message, next)
-    };
-    if names.is_empty() {
-        return Err(not_seen(format!("no disk has the WWID {}", open.wwid)));
-    }
+    let mut names = wanted::find(open.name.as_deref(), &open.wwid)?;
     if context.global.initiator.is_none() {
         context.global.initiator.clone_from(&open.initiator);
     }
@@ -280,13 +263,7 @@ fn open_disk(open: &Open, context: &mut Context) -> Result<(Session, Description
     let mut session = Session::open(&arg, context)?;
     session.probe_paths();
     capacity::fill_in_size(&mut session);
-    let wwid = session.disk.identity.wwid.as_deref().unwrap_or(NO_WWID);
-    if wwid != open.wwid && !has_name(&session.disk.identity, &open.wwid) {
-        return Err(not_seen(format!(
-            "{} is not the same disk: its WWID is {wwid}, not {}",
-            arg.disk, open.wwid
-        )));
-    }
+    wanted::verify(&arg.disk, &session.disk.identity, &open.wwid)?;
     if let Some(why) = guard::in_use_refusals(&session.disk).pop() {
         return Err(Failure::new(Exit::Unsafe, why, "stop using the disk first"));
     }
