@@ -212,29 +212,30 @@ pub fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 #[cfg(test)]
 mod tests {
     use super::Block;
-    use std::fs::{create_dir_all, remove_dir_all, write};
+    use std::fs::{create_dir_all, write};
     use std::os::unix::fs::symlink;
 
     #[test]
     fn a_disk_that_gains_a_name_keeps_the_recorded_one() {
         const BEFORE: &str = "t10.ACME    1234";
         const AFTER: &str = "naa.5555555555555555";
-        let top = std::env::temp_dir().join(format!("quorum-names-{}", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let top = directory.path();
         let (t10, naa) = (b"\x02\x01\0\x0cACME    1234", b"\x01\x03\0\x08UUUUUUUU");
         let page = [&b"\0\x83\0\x1c"[..], t10, naa].concat();
         create_dir_all(top.join("device")).unwrap();
         write(top.join("device/vpd_pg83"), page).unwrap();
         write(top.join("device/wwid"), AFTER).unwrap();
-        let disk = Block::at(top.clone());
+        let disk = Block::at(top.to_owned());
         assert!(disk.has_name(BEFORE) && disk.has_name(AFTER) && !disk.has_name("naa.1"));
         assert_eq!(disk.recorded_name(|name| name == BEFORE).unwrap(), BEFORE);
         assert_eq!(disk.recorded_name(|_| false).unwrap(), AFTER);
-        remove_dir_all(&top).unwrap();
     }
 
     #[test]
     fn every_lun_below_an_encrypted_volume_is_found_once() {
-        let top = std::env::temp_dir().join(format!("quorum-stack-{}", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let top = directory.path();
         for (file, text) in [
             ("sda/device/wwid", "naa.1\n"),
             ("sdb/device/wwid", "naa.1\n"),
@@ -271,6 +272,5 @@ mod tests {
         create_dir_all(top.join("lv/md/dev-map")).unwrap();
         write(top.join("lv/md/dev-map/state"), "faulty\n").unwrap();
         assert_eq!(block("luks").disks(), [block("sdc")].into());
-        remove_dir_all(&top).unwrap();
     }
 }

@@ -122,9 +122,8 @@ mod tests {
 
     #[test]
     fn audit_event_records_the_user_and_the_change() {
-        let directory = std::env::temp_dir().join(format!("qctl-audit-{}", std::process::id()));
-        std::fs::create_dir_all(&directory).unwrap();
-        let path = directory.join("log");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("log");
         let log = UnixDatagram::bind(&path).unwrap();
         let event = Event::now(
             &DiskInfo {
@@ -153,7 +152,7 @@ mod tests {
         assert_eq!(body["after"]["generation"], 2);
 
         drop(log);
-        std::fs::remove_dir_all(&directory).unwrap();
+        directory.close().unwrap();
         assert!(!event.send_to_system_log(&path).logged);
     }
 }

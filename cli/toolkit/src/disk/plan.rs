@@ -420,8 +420,8 @@ mod tests {
         wwid: Option<&str>,
         yes: bool,
     ) -> Result<bool, String> {
-        let directory = sessions::create_test_dir(&format!("plan{}{yes}", name.replace('/', "-")));
-        let mut session = sessions::open_multipath_session(&directory, &["a"]);
+        let directory = tempfile::tempdir().unwrap();
+        let mut session = sessions::open_multipath_session(directory.path(), &["a"]);
         session.disk.name = name.to_owned();
         session.disk.usages = usages.to_vec();
         session.disk.identity.wwid = Some("naa.5000".to_owned());
@@ -460,7 +460,6 @@ mod tests {
             },
         };
         let given = consent.confirm(&session, &mut context, plan);
-        std::fs::remove_dir_all(directory).unwrap();
         given.map_err(|failure| {
             assert_eq!(failure.exit, Exit::Unsafe);
             failure.message

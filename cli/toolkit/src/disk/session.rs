@@ -196,15 +196,7 @@ fn trace_verb(path: &str, verb: &Verb) {
 #[cfg(test)]
 pub(crate) mod sessions {
     use super::*;
-    use std::path::{Path, PathBuf};
-
-    /// Creates an empty directory for one test.
-    pub(crate) fn create_test_dir(name: &str) -> PathBuf {
-        let path = std::env::temp_dir().join(format!("qctl-{name}-{}", std::process::id()));
-        drop(std::fs::remove_dir_all(&path));
-        std::fs::create_dir_all(&path).unwrap();
-        path
-    }
+    use std::path::Path;
 
     /// Opens one emulated disk through several nexuses.
     pub(crate) fn open_multipath_session(directory: &Path, nexuses: &[&str]) -> Session {

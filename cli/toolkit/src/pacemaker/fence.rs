@@ -493,7 +493,7 @@ fn unexpected_state(disk: &str, what: &str) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::session::sessions::{create_test_dir, open_multipath_session};
+    use crate::disk::session::sessions::open_multipath_session;
     use scsi::disk::{Usage, UsageKind};
     use scsi::reservation::{Answer, Verb};
     use std::path::Path;
@@ -524,8 +524,8 @@ mod tests {
 
     #[test]
     fn only_a_fenced_node_that_uses_the_disk_is_refused() {
-        let directory = create_test_dir("fence-old-data");
-        let [mut first, mut second, _] = unfenced_nodes(&directory);
+        let directory = tempfile::tempdir().unwrap();
+        let [mut first, mut second, _] = unfenced_nodes(directory.path());
         let state = second.read().ok().unwrap().state;
         let record = UnfenceRecord::of(&second, key(2), &state);
         let mut refusal = |kind: Option<&UsageKind>, record: Option<&UnfenceRecord>| {
@@ -554,21 +554,19 @@ mod tests {
         assert!(refusal(None, Some(&record)).is_none());
         // After a reboot the record is gone, and LVM may have activated its volumes again.
         assert!(refusal(Some(&held), None).is_none());
-        std::fs::remove_dir_all(directory).unwrap();
     }
 
     #[test]
     fn fencing_resets_only_lio() {
         for (vendor, is_reset) in [("LIO-ORG", true), ("OTHER", false)] {
-            let directory = create_test_dir("fence-lio");
-            let [mut first, _, mut bystander] = unfenced_nodes(&directory);
+            let directory = tempfile::tempdir().unwrap();
+            let [mut first, _, mut bystander] = unfenced_nodes(directory.path());
             first.disk.identity.vendor = Some(vendor.to_owned());
             fence(&mut first, 2);
             let read = bystander.perform(0, &Verb::ReadState);
             let has_attention =
                 matches!(read.answer, Answer::Attention(_)) || !read.attentions.is_empty();
             assert_eq!(has_attention, is_reset, "{vendor}: {read:?}");
-            std::fs::remove_dir_all(directory).unwrap();
         }
     }
 }

@@ -449,9 +449,9 @@ mod tests {
     use scsi::wire::transport_id::TransportId;
 
     /// Prepares `clear --unregistered` on the holder, after `alter` has changed the session.
-    fn prepare_unregistered_clear(name: &str, alter: impl FnOnce(&mut Session)) -> PreparedChange {
-        let directory = sessions::create_test_dir(name);
-        let mut session = sessions::open_multipath_session(&directory, &["a"]);
+    fn prepare_unregistered_clear(alter: impl FnOnce(&mut Session)) -> PreparedChange {
+        let directory = tempfile::tempdir().unwrap();
+        let mut session = sessions::open_multipath_session(directory.path(), &["a"]);
         let (key, kind) = (Key::new(0xa).unwrap(), ReservationType::WriteExclusive);
         let _answer = session.perform(0, &Verb::register(None, Some(key), false));
         let _answer = session.perform(0, &Verb::Reserve { key, kind });
@@ -461,14 +461,12 @@ mod tests {
         let command = <Args as clap::Args>::augment_args(clap::Command::new("clear"));
         let matches = command.get_matches_from(["clear", "--unregistered"]);
         let args = <Args as clap::FromArgMatches>::from_arg_matches(&matches).unwrap();
-        let prepared = args.prepare(&mut session, &reading).ok().unwrap();
-        std::fs::remove_dir_all(directory).unwrap();
-        prepared
+        args.prepare(&mut session, &reading).ok().unwrap()
     }
 
     #[test]
     fn a_disk_in_use_is_refused() {
-        let prepared = prepare_unregistered_clear("clear-in-use", |session| {
+        let prepared = prepare_unregistered_clear(|session| {
             session.disk.usages.push(Usage {
                 node: "/dev/sdb".to_owned(),
                 kind: UsageKind::Swap,
@@ -482,7 +480,7 @@ mod tests {
 
     #[test]
     fn a_path_that_does_not_know_its_isid_registers_a_temporary_key() {
-        let prepared = prepare_unregistered_clear("clear-after-reboot", |session| {
+        let prepared = prepare_unregistered_clear(|session| {
             let Some(NexusId::Scsi {
                 initiator: TransportId::Iscsi { isid, .. },
                 ..

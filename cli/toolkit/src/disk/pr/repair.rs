@@ -208,20 +208,19 @@ mod tests {
 
     #[test]
     fn a_path_that_is_not_registered_gets_the_key_of_the_others() {
-        let directory = sessions::create_test_dir("repair-unregistered");
-        let mut session = sessions::open_multipath_session(&directory, &["a", "b"]);
+        let directory = tempfile::tempdir().unwrap();
+        let mut session = sessions::open_multipath_session(directory.path(), &["a", "b"]);
         register(&mut session, 0, 0xa);
         assert_eq!(
             findings_before_and_after(&mut session),
             (vec![Finding::PathUnregistered { path: 1 }], vec![])
         );
-        std::fs::remove_dir_all(directory).unwrap();
     }
 
     #[test]
     fn path_with_another_key_gets_the_key_of_the_holder() {
-        let directory = sessions::create_test_dir("repair-differs");
-        let mut session = sessions::open_multipath_session(&directory, &["a", "b"]);
+        let directory = tempfile::tempdir().unwrap();
+        let mut session = sessions::open_multipath_session(directory.path(), &["a", "b"]);
         register(&mut session, 0, 0xa);
         register(&mut session, 1, 0xb);
         let key = Key::new(0xb).unwrap();
@@ -238,19 +237,17 @@ mod tests {
                 vec![]
             )
         );
-        std::fs::remove_dir_all(directory).unwrap();
     }
 
     #[test]
     fn foreign_registration_is_reported_but_not_changed() {
-        let directory = sessions::create_test_dir("repair-elsewhere");
-        let mut session = sessions::open_multipath_session(&directory, &["a"]);
-        let mut other = sessions::open_multipath_session(&directory, &["other"]);
+        let directory = tempfile::tempdir().unwrap();
+        let mut session = sessions::open_multipath_session(directory.path(), &["a"]);
+        let mut other = sessions::open_multipath_session(directory.path(), &["other"]);
         register(&mut session, 0, 0xa);
         register(&mut other, 0, 0xa);
         let (found, left) = findings_before_and_after(&mut session);
         assert_eq!(found, left);
         assert!(matches!(found.as_slice(), [Finding::KeyElsewhere { .. }]));
-        std::fs::remove_dir_all(directory).unwrap();
     }
 }

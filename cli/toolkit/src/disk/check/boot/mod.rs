@@ -136,7 +136,8 @@ mod tests {
 
     #[test]
     fn boot_time_dangers_are_reported() {
-        let root = std::env::temp_dir().join(format!("qctl-boot-{}", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
         let (etc, dev) = (root.join("etc"), root.join("dev"));
         let wants = etc.join("systemd/system/multi-user.target.wants");
         std::fs::create_dir_all(&wants).unwrap();
@@ -190,6 +191,5 @@ mod tests {
             reported[4].contains("keys.conf has the reservation key 0xabc"),
             "{reported:?}"
         );
-        std::fs::remove_dir_all(root).unwrap();
     }
 }
