@@ -7,8 +7,7 @@ use scsi::procedures::admission::{Defect, PathFindings, rejects_abort, test_path
 use scsi::procedures::fence::{FenceError, Fenced, Fencing};
 use scsi::procedures::{read_capabilities, read_state};
 use scsi::reservation::{
-    Answer, Capabilities, Exchange, Key, Refusal, RegisterOptions, Reply, ReservationType,
-    Uncertainty, Verb,
+    Answer, Capabilities, Exchange, Key, Refusal, Reply, ReservationType, Uncertainty, Verb,
 };
 use scsi::reservations::Reservations;
 use scsi::wire::sense::Sense;
@@ -70,11 +69,7 @@ impl Unit {
     fn registered(name: &str, behaviour: &'static str) -> Self {
         let unit = Self::new(name, behaviour);
         for (nexus, key) in [("a", FENCING.key), ("b", FENCING.victim)] {
-            let verb = Verb::Register {
-                existing: None,
-                new: Some(key),
-                options: RegisterOptions::default(),
-            };
+            let verb = Verb::register(None, Some(key), false);
             let mut path = unit.path(nexus, SOUND).reservations;
             let _drained = path.perform(&Verb::TestUnitReady, TIMEOUT);
             let answer = path.perform(&verb, TIMEOUT).answer;

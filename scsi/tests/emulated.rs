@@ -342,7 +342,7 @@ fn kill_at_any_point_leaves_a_consistent_state() {
 #[test]
 fn reservations_and_raw_commands_share_one_nexus() {
     use scsi::disk::{self, OpenError, Options};
-    use scsi::reservation::{Answer, RegisterOptions, Reply, Verb};
+    use scsi::reservation::{Answer, Reply, Verb};
 
     let path = unused_path("disk");
     let name = format!("emu:{}?nexus=a&size=1M", path.display());
@@ -350,11 +350,7 @@ fn reservations_and_raw_commands_share_one_nexus() {
     assert_eq!(opened.identity.size_bytes(), Some(1 << 20));
     let first_path = &mut opened.paths[0];
     let key = Key::new(0xa);
-    let register = Verb::Register {
-        existing: None,
-        new: key,
-        options: RegisterOptions::default(),
-    };
+    let register = Verb::register(None, key, false);
     let answer = first_path.reservations.perform(&register, TIMEOUT).answer;
     assert_eq!(answer, Answer::Done(Reply::Good));
     let reserve = Verb::Reserve {

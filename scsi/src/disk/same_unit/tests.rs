@@ -5,7 +5,7 @@ use crate::device::{Data, Device, ResetError};
 use crate::disk::paths::path_from_device;
 use crate::disk::{AccessMethod, Options, Path};
 use crate::logical_unit::{Behaviour, Config, LogicalUnit, MemoryMedia, Nexus};
-use crate::reservation::{Answer, RegisterOptions, Reply, ReservationType, ResetScope, Verb};
+use crate::reservation::{Answer, Reply, ReservationType, ResetScope, Verb};
 use crate::wire::cdb::{Access, BlockRange, Cdb, Command, opcode};
 use crate::wire::sense::Sense;
 use crate::wire::transport_id::TransportId;
@@ -111,11 +111,7 @@ fn connect(config: Config) -> (Arc<Mutex<Array>>, [Path; 2]) {
 }
 
 fn register(key: u64) -> Verb {
-    Verb::Register {
-        existing: None,
-        new: Key::new(key),
-        options: RegisterOptions::default(),
-    }
+    Verb::register(None, Key::new(key), false)
 }
 
 fn perform_all(path: &mut Path, verbs: &[Verb]) {
@@ -140,10 +136,7 @@ fn replace(array: &Mutex<Array>) -> LogicalUnit {
 
 fn assert_left_alone(array: &Mutex<Array>, paths: &mut [Path]) {
     lock(array).opcodes.clear();
-    let reset = Verb::Reset {
-        scope: ResetScope::Lun,
-        escalate: false,
-    };
+    let reset = Verb::LUN_RESET;
     for path in paths {
         let error = write(path).unwrap_err().to_string();
         assert!(
@@ -238,10 +231,7 @@ fn a_hand_over_needs_no_query() {
             kind: KIND,
             abort: false,
         };
-        let reset = Verb::Reset {
-            scope: ResetScope::Lun,
-            escalate: false,
-        };
+        let reset = Verb::LUN_RESET;
         perform_all(&mut path, &[register(2), preempt, reset, Verb::ReadState]);
         assert_eq!(write(&mut path).unwrap().status, Status::GOOD);
         assert!(

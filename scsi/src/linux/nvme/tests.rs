@@ -85,14 +85,7 @@ fn command_sent_for(verb: &Verb) -> String {
 }
 
 fn register(existing: Option<u64>, new: Option<u64>, aptpl: bool) -> Verb {
-    Verb::Register {
-        existing: existing.and_then(Key::new),
-        new: new.and_then(Key::new),
-        options: RegisterOptions {
-            aptpl,
-            ..RegisterOptions::default()
-        },
-    }
+    Verb::register(existing.and_then(Key::new), new.and_then(Key::new), aptpl)
 }
 
 #[test]

@@ -4,8 +4,7 @@ use super::*;
 use crate::device::DeviceError;
 use crate::device::scripted::{CommandLog, ScriptedDevice, ScriptedReply};
 use crate::reservation::{
-    Attention, Key, NexusId, PersistentState, RegisterOptions, Reservation, ReservationType,
-    Uncertainty, Unsent,
+    Attention, Key, NexusId, PersistentState, Reservation, ReservationType, Uncertainty, Unsent,
 };
 use crate::wire::persistent_in::{
     FullStatus, FullStatusEntry, HeldReservation, RegisteredKeys, ReportedCapabilities,
@@ -68,14 +67,7 @@ fn preempt_and_abort() -> Verb {
 
 #[test]
 fn register_sends_the_existing_and_the_new_key_and_aptpl() {
-    let verb = Verb::Register {
-        existing: Some(key(1)),
-        new: Some(key(2)),
-        options: RegisterOptions {
-            aptpl: true,
-            ..RegisterOptions::default()
-        },
-    };
+    let verb = Verb::register(Some(key(1)), Some(key(2)), true);
     assert_eq!(
         commands_sent_for(&verb),
         "5f 00 00 00 00 00 00 00 18 00 out 00 00 00 00 00 00 00 01 00 00 00 00 00 00 00 02 \
@@ -85,11 +77,7 @@ fn register_sends_the_existing_and_the_new_key_and_aptpl() {
 
 #[test]
 fn unregister_is_a_register_with_a_new_key_of_zero() {
-    let verb = Verb::Register {
-        existing: Some(key(1)),
-        new: None,
-        options: RegisterOptions::default(),
-    };
+    let verb = Verb::register(Some(key(1)), None, false);
     assert!(
         commands_sent_for(&verb).ends_with(
             "out 00 00 00 00 00 00 00 01 00 00 00 00 00 00 00 00 00 00 00 00 00 00 00 00"
@@ -211,10 +199,7 @@ fn resets_do_not_escalate_and_their_support_is_recorded() {
         ScriptedReply::Good(Vec::new()),
         ScriptedReply::Status(Status::GOOD),
     ]);
-    let lun = Verb::Reset {
-        scope: ResetScope::Lun,
-        escalate: false,
-    };
+    let lun = Verb::LUN_RESET;
     assert_eq!(
         disk.perform(&lun, TIMEOUT).answer,
         Answer::Done(Reply::Good)

@@ -177,14 +177,10 @@ fn verify_repaired(
 mod tests {
     use super::*;
     use crate::disk::session::sessions;
-    use scsi::reservation::{Answer, RegisterOptions};
+    use scsi::reservation::Answer;
 
     fn register(session: &mut Session, path: usize, key: u64) {
-        let verb = Verb::Register {
-            existing: None,
-            new: Key::new(key),
-            options: RegisterOptions::default(),
-        };
+        let verb = Verb::register(None, Key::new(key), false);
         let answer = session.perform(path, &verb).answer;
         assert!(matches!(answer, Answer::Done(_)), "{answer:?}");
     }
