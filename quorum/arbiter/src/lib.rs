@@ -18,6 +18,7 @@ pub mod lun;
 pub mod process;
 pub mod rehearsal;
 pub mod setup;
+pub mod term;
 #[cfg(test)]
 mod test_dir;
 pub mod testing;

@@ -8,16 +8,20 @@
 //! ```
 
 use crate::arbiter::{Fenced, Ownership, Stage};
+use crate::hand_over::Successor;
 use crate::host::epoch_file::EpochFile;
 use crate::host::now;
 use crate::host::wall_clock::wall_ms_at;
 use crate::lun::Lun;
-use qlog::maintenance::{Claimant, claim_above, last_term, record_term};
+use qlog::maintenance::{
+    Claimant, End, claim_above, last_term, record_end, record_successor, record_term,
+};
 use qlog::{
     Claim, ClaimError, Fencing, Format, Log, OpenError, Owner, Proof, Recovered, Replay, Storage,
 };
 pub use quorum_protocol::log_writer::ParkError;
 use quorum_protocol::log_writer::{self, Refusal};
+use quorum_protocol::tenancy::Input;
 use quorum_protocol::times::Times;
 use std::io;
 use std::sync::Arc;
@@ -245,6 +249,27 @@ pub fn repeat_while_transient<T>(
 pub fn park<S: Storage>(log: &Log<S>, ownership: &Ownership) -> Result<(), ParkError> {
     let is_settled = ownership.stage() >= Stage::Owner;
     log_writer::park(log, is_settled, || ownership.relinquish())
+}
+
+/// Records how the term has ended, and [parks](park) the log. `lun` is the log's unit, if it is on
+/// the arbitrated disk. Returns the result as the term's machine needs it.
+pub fn write_mark<S: Storage>(
+    log: &Log<S>,
+    ownership: &Ownership,
+    lun: Option<&Lun>,
+    end: End,
+    successor: Successor,
+) -> Input {
+    record_end(log, end);
+    record_successor(log, successor);
+    match park(log, ownership) {
+        Err(ParkError::NotOwner) => Input::NotMarked,
+        sent => Input::Marked {
+            error: sent.err().map(|error| error.to_string()),
+            // Another node may see the mark and take the disk before this one has read it back.
+            arrived: lun.is_some_and(Lun::only_a_read_failed),
+        },
+    }
 }
 
 /// Establishes that a log which looks damaged has not been written by a successor, and is not on

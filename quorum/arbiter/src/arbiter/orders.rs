@@ -2,17 +2,9 @@
 
 use super::{Arbiter, Ownership};
 use quorum_protocol::arbitration::rehearsal::ChangeEvidence;
-use quorum_protocol::tenancy::DiskAccessRight;
 use std::sync::atomic::Ordering;
 
 impl Arbiter {
-    /// Returns what the arbiter's node may currently do with the disk, as `Tenancy` needs it.
-    #[must_use]
-    pub fn access_right(&self) -> DiskAccessRight {
-        let ownership = self.ownership();
-        ownership.map_or(DiskAccessRight::NoTerm, |it| it.access_right())
-    }
-
     /// Stops an arbiter that outlasts pauses, without releasing the disk. Never blocks.
     pub fn end_term(&self) {
         self.requests.end_term.store(true, Ordering::Release);

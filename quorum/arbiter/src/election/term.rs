@@ -1,7 +1,6 @@
-//! Drives [`Tenancy`] through one attempt to lead: passes it events, and executes its outputs.
+//! One attempt to lead: an election's part in the [loop of a term](crate::term).
 //!
-//! Invariant: the loop waits neither for the disk nor for the program, so a loss is reported on
-//! time.
+//! Invariant: nothing here waits for the disk or for the program, so a loss is reported on time.
 
 use super::campaign::Campaign;
 use super::candidate::Candidate;
@@ -14,14 +13,15 @@ use super::queue::{Queue, Task};
 use super::stopwatch::Call;
 use super::writer::{Claim, Writer};
 use super::{Error, ErrorKind, Leader, State, lock};
-use crate::arbiter::{Arbiter, ArbiterEvent, Notice, now};
+use crate::arbiter::{Arbiter, ArbiterEvent, Notice, Ownership, now};
 use crate::hand_over::Successor;
 use crate::process::threads;
 use crate::rehearsal::{Takeover, Update, WaitingRehearsal};
+use crate::term::{self, Tenant, Term, TermEvent};
 use qlog::maintenance::Ending;
+use quorum_protocol::Instant;
 use quorum_protocol::arbitration::{Event, Stopped};
-use quorum_protocol::tenancy::{Input, LogPlace, Output, Phase, Setup, Tenancy};
-use quorum_protocol::{Instant, Machine as _};
+use quorum_protocol::tenancy::{Input, LogPlace, Output, Phase, Setup};
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex};
@@ -34,12 +34,9 @@ const TICK_MAX: Duration = Duration::from_millis(200);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) enum Message {
-    Notice(Notice),
-    Input(Input),
+    Term(TermEvent),
     Claimed(Result<Claim, Error>),
     WriteFailed(Error),
-    /// A write has succeeded after a failure.
-    WriteSucceeded,
     /// The writer has exited, or cannot continue in this term.
     WriterFailed(Error),
     Resign(Promise<Result<(), Error>>),
@@ -69,13 +66,12 @@ struct Resignation {
     doubt: Option<Error>,
 }
 
-struct Term<'a, S> {
+struct Attempt<'a, S> {
     candidate: &'a Candidate,
     follower: &'a Follower<S>,
     /// The caller that waits to lead. Taken when it gets its [`Leader`].
     campaign: &'a mut Option<Campaign<S>>,
-    arbiter: Arbiter,
-    tenancy: Tenancy,
+    term: Term,
     queue: Arc<Queue<S>>,
     inbox: Sender<Message>,
     listing: Listing,
@@ -113,12 +109,14 @@ pub(super) fn run<S: State + 'static>(
         wait_until: None,
         freeze_for: None,
     };
-    let mut term = Term {
+    let events = inbox.clone();
+    let send = move |event| drop(events.send(Message::Term(event)));
+    let term = Term::start(arbiter, setup, *candidate.times(), send);
+    let mut attempt = Attempt {
         candidate,
         follower,
         campaign,
-        arbiter,
-        tenancy: setup.build(),
+        term: term.map_err(|_| Error::thread_failed())?,
         queue: Arc::new(Queue::new(candidate.follower_stopwatch.sibling())),
         inbox: inbox.clone(),
         listing: Listing::new(candidate, inbox.clone()),
@@ -131,23 +129,14 @@ pub(super) fn run<S: State + 'static>(
         fed_at: Arc::new(Mutex::new(now())),
         end_watchers: Vec::new(),
     };
-    let (shared, queue) = (Arc::clone(candidate), Arc::clone(&term.queue));
+    let (shared, queue) = (Arc::clone(candidate), Arc::clone(&attempt.queue));
     let (of_writer, stopwatch) = (lun.clone(), Arc::clone(&queue.stopwatch));
     let write = move || Writer::new(shared, of_writer, contents, queue, inbox).run();
     threads::spawn("election-log", write).map_err(|_| Error::thread_failed())?;
-    term.forward_notices()?;
-    let _rehearsal = rehearse(candidate, &term.arbiter, term.inbox.clone())?;
-    let tick = TICK_MAX.min(candidate.times().self_stop / 4);
-    while !term.tenancy.is_over() {
-        term.tick();
-        if let Ok(message) =
-            messages.recv_timeout(term.time_to_hand_over().unwrap_or(tick).min(tick))
-        {
-            term.handle(message);
-        }
-    }
-    term.listing.set_takeover(candidate, Takeover::Unknown);
-    let end = term.finish();
+    let _rehearsal = rehearse(candidate, &attempt.term.arbiter, attempt.inbox.clone())?;
+    term::run(&mut attempt, &messages, Attempt::handle);
+    attempt.listing.set_takeover(candidate, Takeover::Unknown);
+    let end = attempt.finish();
     if stopwatch.is_running() {
         // The writer may never return, and its devices keep this node's next term off the disk.
         lun.close();
@@ -172,25 +161,18 @@ fn rehearse(
         .map_err(|_| Error::thread_failed())
 }
 
-impl<S: State + 'static> Term<'_, S> {
-    fn forward_notices(&self) -> Result<(), Error> {
-        let (notices, inbox) = (self.arbiter.notices(), self.inbox.clone());
-        let forward = move || {
-            let last = Message::Input(Input::ArbiterOver);
-            for message in notices.map(Message::Notice).chain([last]) {
-                let _term_is_over = inbox.send(message);
-            }
-        };
-        threads::spawn("election-notices", forward).map_err(|_| Error::thread_failed())?;
-        Ok(())
+impl<S: State + 'static> Tenant for Attempt<'_, S> {
+    fn term(&mut self) -> &mut Term {
+        &mut self.term
     }
 
-    fn tick(&mut self) {
+    fn is_healthy(&self) -> bool {
         let unfed = now().saturating_since(*lock(&self.fed_at));
         let timeout = self.candidate.options.health_timeout;
-        if self.tenancy.phase() != Phase::Owning || timeout.is_none_or(|limit| unfed <= limit) {
-            self.arbiter.feed();
-        }
+        self.term.phase() != Phase::Owning || timeout.is_none_or(|limit| unfed <= limit)
+    }
+
+    fn tick(&mut self) -> Duration {
         if self.campaign.as_ref().is_some_and(Promise::is_abandoned)
             || self.time_to_hand_over() == Some(Duration::ZERO)
         {
@@ -201,9 +183,84 @@ impl<S: State + 'static> Term<'_, S> {
         {
             self.give_up(error);
         }
-        self.step(Input::Tick);
+        self.time_to_hand_over().unwrap_or(TICK_MAX).min(TICK_MAX)
     }
 
+    fn observe(&mut self, Notice { at, what }: &Notice) {
+        let is_release = matches!(
+            what,
+            ArbiterEvent::Arbitration(Event::Stopped(Stopped::Released { .. }))
+        );
+        if is_release && self.term.arbiter.has_kept_disk_closed() {
+            let text = "the disk stays reserved, because an earlier leader may still have queued \
+                writes; the next node takes it as usual";
+            self.candidate.events.emit(Level::Info, text);
+        } else {
+            self.candidate.events.emit(level_of(what), what);
+        }
+        if let ArbiterEvent::Arbitration(event) = what {
+            self.listing.update(self.candidate, *at, event);
+            self.following
+                .take_if(|_| matches!(event, Event::Held { .. }));
+        }
+    }
+
+    fn claim_log(&mut self, ownership: Ownership) {
+        self.queue.push_task(Task::Claim(ownership));
+    }
+
+    fn execute(&mut self, output: Output) -> Option<Input> {
+        let events = &self.candidate.events;
+        match output {
+            Output::Enter(Phase::Owning) => self.lead(),
+            Output::Enter(phase) => self.end_leadership(phase),
+            Output::BlameLog => self.failure = self.log_error.take(),
+            Output::Mark if !self.has_work_stopped() || self.failure.is_some() => {
+                return Some(Input::NotMarked);
+            }
+            Output::Mark => {
+                self.queue.push_task(match &self.requested {
+                    Some(requested) => Task::Park(Ending::HandOver, requested.successor),
+                    None => Task::Park(Ending::Resigned, None),
+                });
+            }
+            Output::ReportStopped {
+                why, handed_over, ..
+            } => {
+                let is_clean = matches!(
+                    self.term.as_requested(&why),
+                    Stopped::Parked | Stopped::Withdrawn | Stopped::Released { confirmed: true }
+                );
+                if !is_clean && !handed_over {
+                    self.failure.get_or_insert_with(|| Error::from_stop(&why));
+                }
+            }
+            Output::ReportMarked { error: Some(error) } => events.emit(Level::Warning, error),
+            Output::ReportLogHangs | Output::ReportAllHangs => {
+                self.failure
+                    .get_or_insert_with(|| Error::unavailable("the log does not respond"));
+            }
+            // The writer drops its log when a write fails, and at the next claim.
+            Output::DropLog | Output::ReportMarked { error: None } => {}
+            // The loop has done all that these need.
+            Output::ClaimLog | Output::KeepLog | Output::Release | Output::Park => {}
+            // The plan has no file system, command or watchdog.
+            Output::Mount
+            | Output::Unmount
+            | Output::Detach
+            | Output::ReportUnmounted { .. }
+            | Output::Start
+            | Output::Stop
+            | Output::Kill
+            | Output::Fence
+            | Output::KillKeeper
+            | Output::DisarmWatchdog => {}
+        }
+        None
+    }
+}
+
+impl<S: State + 'static> Attempt<'_, S> {
     /// Fails if the program's own code keeps this node from leading or from resigning.
     fn check_program(&mut self) -> Result<(), Error> {
         if let Some(following) = &mut self.following {
@@ -246,12 +303,11 @@ impl<S: State + 'static> Term<'_, S> {
 
     fn handle(&mut self, message: Message) {
         match message {
-            Message::Notice(notice) => self.on_notice(notice),
-            Message::Input(input) => self.step(input),
+            Message::Term(event) => self.apply(event),
             Message::Claimed(Ok(claim)) => {
                 self.claim = Some(claim);
                 self.candidate.remember_log();
-                self.step(Input::LogClaimed);
+                self.apply(TermEvent::Claimed(claim.incarnation));
             }
             Message::Claimed(Err(error)) => {
                 let fenced = error.kind() == ErrorKind::NotLeader;
@@ -261,9 +317,8 @@ impl<S: State + 'static> Term<'_, S> {
             Message::WriteFailed(error) => {
                 self.candidate.events.emit(Level::Warning, &error);
                 self.log_error = Some(error);
-                self.drive(|tenancy| tenancy.write_failed(now()));
+                self.apply(TermEvent::WriteFailed);
             }
-            Message::WriteSucceeded => self.tenancy.write_succeeded(),
             Message::WriterFailed(error) => self.give_up(error),
             Message::Resign(promise) => {
                 let resignation = self.resignation.get_or_insert_with(|| Resignation {
@@ -292,53 +347,18 @@ impl<S: State + 'static> Term<'_, S> {
             },
             Message::HandOverRequested(successor) => self.begin_hand_over(successor),
             Message::WatchEnd(promise) => self.end_watchers.push(promise),
-            Message::HandOverReported => self.arbiter.notify_handover(),
+            Message::HandOverReported => self.term.arbiter.notify_handover(),
         }
-    }
-
-    #[expect(
-        clippy::wildcard_enum_match_arm,
-        reason = "most notices are only logged"
-    )]
-    fn on_notice(&mut self, Notice { at, what }: Notice) {
-        let is_release = matches!(
-            what,
-            ArbiterEvent::Arbitration(Event::Stopped(Stopped::Released { .. }))
-        );
-        if is_release && self.arbiter.has_kept_disk_closed() {
-            let text = "the disk stays reserved, because an earlier leader may still have queued \
-                writes; the next node takes it as usual";
-            self.candidate.events.emit(Level::Info, text);
-        } else {
-            self.candidate.events.emit(level_of(&what), &what);
-        }
-        if let ArbiterEvent::Arbitration(event) = &what {
-            self.listing.update(self.candidate, at, event);
-            self.following
-                .take_if(|_| matches!(event, Event::Held { .. }));
-        }
-        self.step(match what {
-            ArbiterEvent::Arbitration(event) => match event {
-                Event::Held { .. } => Input::Held,
-                Event::Owner { .. } => Input::Owner,
-                Event::Retaken { .. } => Input::Retaken,
-                Event::Defended { proved_at } => Input::Defended { proved_at },
-                Event::Stopped(why) => Input::Stopped { at, why },
-                _ => return,
-            },
-            ArbiterEvent::SelfStopTimer { .. } => Input::Fenced,
-            _ => return,
-        });
     }
 
     /// Ends the lead for the program. The disk is defended until that has had time to stop.
     fn begin_hand_over(&mut self, successor: Successor) {
         let is_ending = self.requested.is_some() || self.resignation.is_some();
-        if is_ending || self.tenancy.phase() != Phase::Owning {
+        if is_ending || self.term.phase() != Phase::Owning {
             return;
         }
         if let Some(node) = successor {
-            self.arbiter.name_successor(node);
+            self.term.arbiter.name_successor(node);
         }
         let why = RequestedHandOver::reason(successor);
         self.candidate.events.emit(Level::Info, &why);
@@ -369,82 +389,11 @@ impl<S: State + 'static> Term<'_, S> {
     }
 
     fn is_active(&self) -> bool {
-        matches!(self.tenancy.phase(), Phase::Contending | Phase::Owning)
-    }
-
-    fn step(&mut self, input: Input) {
-        self.drive(|tenancy| tenancy.handle(now(), input));
-    }
-
-    fn drive(&mut self, act: impl FnOnce(&mut Tenancy)) {
-        self.tenancy.set_access_right(self.arbiter.access_right());
-        act(&mut self.tenancy);
-        while let Some(output) = self.tenancy.poll_output() {
-            self.execute(output);
-        }
-    }
-
-    fn execute(&mut self, output: Output) {
-        let events = &self.candidate.events;
-        match output {
-            Output::Enter(Phase::Owning) => self.lead(),
-            Output::Enter(phase) => self.end_leadership(phase),
-            Output::ClaimLog => match self.arbiter.ownership() {
-                Some(ownership) => self.queue.push_task(Task::Claim(ownership)),
-                None => self.step(Input::LogFailed { fenced: true }),
-            },
-            Output::KeepLog => {
-                if let Some(claim) = self.claim {
-                    self.arbiter.record_log_claim(claim.incarnation);
-                }
-            }
-            Output::BlameLog => self.failure = self.log_error.take(),
-            Output::Mark if !self.has_work_stopped() || self.failure.is_some() => {
-                self.step(Input::NotMarked);
-            }
-            Output::Mark => {
-                self.queue.push_task(match &self.requested {
-                    Some(requested) => Task::Park(Ending::HandOver, requested.successor),
-                    None => Task::Park(Ending::Resigned, None),
-                });
-            }
-            Output::Release => self.arbiter.release(),
-            Output::Park => self.arbiter.park(),
-            Output::ReportStopped {
-                why, handed_over, ..
-            } => {
-                let is_clean = matches!(
-                    why,
-                    Stopped::Parked | Stopped::Withdrawn | Stopped::Released { confirmed: true }
-                ) || matches!(why, Stopped::Released { .. })
-                    && self.arbiter.has_kept_disk_closed();
-                if !is_clean && !handed_over {
-                    self.failure.get_or_insert_with(|| Error::from_stop(&why));
-                }
-            }
-            Output::ReportMarked { error: Some(error) } => events.emit(Level::Warning, error),
-            Output::ReportLogHangs | Output::ReportAllHangs => {
-                self.failure
-                    .get_or_insert_with(|| Error::unavailable("the log does not respond"));
-            }
-            // The writer drops its log when a write fails, and at the next claim.
-            Output::DropLog | Output::ReportMarked { error: None } => {}
-            // The plan has no file system, command or watchdog.
-            Output::Mount
-            | Output::Unmount
-            | Output::Detach
-            | Output::ReportUnmounted { .. }
-            | Output::Start
-            | Output::Stop
-            | Output::Kill
-            | Output::Fence
-            | Output::KillKeeper
-            | Output::DisarmWatchdog => {}
-        }
+        matches!(self.term.phase(), Phase::Contending | Phase::Owning)
     }
 
     fn lead(&mut self) {
-        if let Some(ownership) = self.arbiter.ownership()
+        if let Some(ownership) = self.term.arbiter.ownership()
             && let Some(claim) = self.claim
             && let Some(campaign) = self.campaign.take()
         {
@@ -486,7 +435,7 @@ impl<S: State + 'static> Term<'_, S> {
     }
 
     fn finish(mut self) -> End {
-        let pause = self.tenancy.pause_after(self.candidate.times());
+        let pause = self.term.pause();
         let (failure, resignation) = (self.failure.take(), self.resignation.take());
         // The program may exit as soon as it has the result.
         drop(self);
@@ -500,7 +449,7 @@ impl<S: State + 'static> Term<'_, S> {
     }
 }
 
-impl<S> Drop for Term<'_, S> {
+impl<S> Drop for Attempt<'_, S> {
     fn drop(&mut self) {
         self.queue.end(Error::not_leader("the term has ended"));
         self.queue.finish_begun();

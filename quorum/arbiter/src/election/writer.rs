@@ -21,11 +21,11 @@ use crate::arbiter::Ownership;
 use crate::hand_over::Successor;
 use crate::host::now;
 use crate::host::wall_clock::wall_ms_at;
-use crate::log::{self, ParkError};
+use crate::log;
 use crate::lun::{Lun, LunStorage};
+use crate::term::TermEvent;
 use qlog::maintenance::{
-    Admission, End, Ending, StateReplay, checked_snapshot, force_checkpoint, record_end,
-    record_successor, term_of, test_write,
+    Admission, End, Ending, StateReplay, checked_snapshot, force_checkpoint, term_of, test_write,
 };
 use qlog::{Cluster, Layout, Log, Lsn, StoreError};
 use quorum_protocol::log_writer::{Batch, Discontinuity, LogKind, LogWriter, Outcome};
@@ -291,7 +291,7 @@ impl<S: State> Writer<S> {
             return Err(error);
         }
         if written.is_ok() && std::mem::take(&mut self.has_failed) {
-            self.report(Message::WriteSucceeded);
+            self.report(Message::Term(TermEvent::WriteSucceeded));
         }
         let state = (&open.state.0, open.log.position().next.0 - 1);
         let written = written.map_err(|error| Error::new(ErrorKind::Rejected, error));
@@ -309,7 +309,7 @@ impl<S: State> Writer<S> {
             .check_before_write()
             .map_err(Error::not_leader)?;
         if !self.batch.unwritten().is_empty() && std::mem::take(&mut self.has_failed) {
-            self.report(Message::WriteSucceeded);
+            self.report(Message::Term(TermEvent::WriteSucceeded));
         }
         self.forget_records_before(open.log.position().next)?;
         self.replies.drain(..).for_each(|reply| reply());
@@ -340,7 +340,7 @@ impl<S: State> Writer<S> {
             Some(Outcome::Intact) if self.has_failed => {
                 test_write(&open.log).map_err(Error::unavailable)?;
                 self.has_failed = false;
-                self.report(Message::WriteSucceeded);
+                self.report(Message::Term(TermEvent::WriteSucceeded));
             }
             None | Some(Outcome::Intact) => {}
             // The next claim decides whether the term can continue.
@@ -353,24 +353,15 @@ impl<S: State> Writer<S> {
     }
 
     fn park(&mut self, ending: Ending, successor: Successor) {
-        let open = self.open.take();
-        if let Some(open) = &open {
-            let end = End {
-                ending,
-                status: None,
-                wall_ms: Some(wall_ms_at(now())),
-            };
-            record_end(&open.log, end);
-            record_successor(&open.log, successor);
-        }
-        let input = match open.map(|open| log::park(&open.log, &open.ownership)) {
-            None | Some(Err(ParkError::NotOwner)) => Input::NotMarked,
-            Some(sent) => Input::Marked {
-                error: sent.err().map(|error| error.to_string()),
-                arrived: self.lun.only_a_read_failed(),
-            },
+        let end = End {
+            ending,
+            status: None,
+            wall_ms: Some(wall_ms_at(now())),
         };
-        self.report(Message::Input(input));
+        let input = self.open.take().map_or(Input::NotMarked, |open| {
+            log::write_mark(&open.log, &open.ownership, Some(&self.lun), end, successor)
+        });
+        self.report(Message::Term(TermEvent::Input(input)));
     }
 
     fn report(&self, message: Message) {
