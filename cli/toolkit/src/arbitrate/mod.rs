@@ -3,7 +3,7 @@
 //! * [`setup`]: turns the arguments into settings for the disk, the protocol and the node.
 //! * [`elect`], [`options`]: `qctl elect`, and the options that both commands have.
 //! * [`node_number`]: the default of `--node`.
-//! * [`session`]: the main loop, which feeds events to `Tenancy` and executes its outputs.
+//! * [`session`]: one attempt, as a tenant of the loop in [`quorum_arbiter::term`].
 //! * [`again`], [`signals`]: the next attempt after a loss (`--again`), and what prevents it.
 //! * [`address`], [`health`]: the command's floating address and its health check.
 //! * [`mount`]: the file system that the owner mounts (`--mount`).

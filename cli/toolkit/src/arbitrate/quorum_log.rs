@@ -9,16 +9,17 @@ use super::site::block_devices;
 use super::standby_thread::StandbyThread;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
-use qlog::maintenance::{End, MarkWatch, record_end, record_successor};
+use qlog::maintenance::{End, MarkWatch};
 use qlog::storage::FileStorage;
 use qlog::{ClaimError, Entry, Log, Lsn, OpenError, Replay, Root, Storage};
 use quorum_arbiter::arbiter::{Ownership, QuorumLog};
 use quorum_arbiter::disk::cache_flush::DiskCache;
 use quorum_arbiter::hand_over::Successor;
 use quorum_arbiter::host::epoch_file::EpochFile;
-use quorum_arbiter::log::{Claimed, ExpectedCluster, LogError, ParkError, claim_on_host};
+use quorum_arbiter::log::{Claimed, ExpectedCluster, LogError, claim_on_host, write_mark};
 use quorum_arbiter::lun::Lun;
 use quorum_protocol::arbitration::{NodeNumber, is_mark_for};
+use quorum_protocol::tenancy::Input;
 use quorum_protocol::times::Times;
 use scsi::disk::Disk;
 use std::io;
@@ -160,15 +161,6 @@ impl LogAccess {
         checked.map_err(|error| unusable_log_error(location, disk, &self.cluster, &error))
     }
 
-    /// Returns whether every write returned GOOD and only a read failed. If the hand-over mark was
-    /// sent, the failure happened while reading the mark back.
-    pub(super) fn only_a_read_failed(&self) -> bool {
-        match &self.backing {
-            LogBackingStore::Lun(lun) => lun.only_a_read_failed(),
-            LogBackingStore::Path(..) => false,
-        }
-    }
-
     /// Returns the log's unit, if the log is on the arbitrated disk itself.
     pub(super) const fn lun(&self) -> Option<&Lun> {
         match &self.backing {
@@ -245,13 +237,11 @@ impl LogAccess {
         ownership: Ownership,
         end: End,
         successor: Successor,
-        on_done: impl FnOnce(Result<(), ParkError>) + Send + 'static,
+        on_done: impl FnOnce(Input) + Send + 'static,
     ) {
-        self.thread.run(move || {
-            record_end(&log, end);
-            record_successor(&log, successor);
-            on_done(quorum_arbiter::log::park(&log, &ownership));
-        });
+        let lun = self.lun().cloned();
+        let write = move || on_done(write_mark(&log, &ownership, lun.as_ref(), end, successor));
+        self.thread.run(write);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Executes the outputs of `Tenancy` on the arbiter, the disk and the service manager.
+//! Does what the loop asks of its tenant, on the disk and with the service manager.
 //!
 //! Calls that may hang in the kernel run on separate threads ([`crate::arbitrate::mount`],
 //! [`crate::arbitrate::quorum_log`]), which report their results to the main loop.
@@ -9,19 +9,65 @@ use crate::arbitrate::record::What;
 use crate::arbitrate::setup::still_in_use_hint;
 use crate::arbitrate::{event_text, log_placement, quorum_log};
 use crate::common::exit::{Exit, Failure, Outcome};
-use quorum_arbiter::keeper::SupervisedCommand;
+use quorum_arbiter::arbiter::{Notice, Ownership, now};
 use quorum_arbiter::log::LogError;
+use quorum_arbiter::setup::within;
+use quorum_arbiter::term::{Tenant, Term, TermEvent};
 use quorum_protocol::arbitration::Stopped;
 use quorum_protocol::tenancy::{Input, Output, Phase};
 use std::io;
 use std::time::Duration;
 
-/// Time allowed for releasing the disk, in addition to the time that `Tenancy` spends waiting.
+/// Time allowed for releasing the disk, in addition to the time that the term spends waiting.
 const RELEASE_MARGIN: Duration = Duration::from_secs(5);
 
-impl Session<'_> {
-    /// Executes `output`. Returns the resulting input if it is available immediately.
-    pub(super) fn execute(&mut self, output: Output) -> Option<Input> {
+impl Tenant for Session<'_> {
+    fn term(&mut self) -> &mut Term {
+        &mut self.term
+    }
+
+    fn tick(&mut self) -> Duration {
+        if now().saturating_since(self.pinged_at) >= self.manager.ping_interval() {
+            self.pinged_at = now();
+            self.manager.ping_watchdog();
+        }
+        self.manager.ping_interval()
+    }
+
+    fn observe(&mut self, notice: &Notice) {
+        self.on_notice(notice);
+    }
+
+    fn claim_log(&mut self, ownership: Ownership) {
+        let on_finding = self.inbox.sender(Message::LogFinding);
+        let on_done = self.inbox.sender(Message::Log);
+        if let Some(log) = &self.log {
+            log.claim(ownership, self.epochs.clone(), on_finding, on_done);
+        }
+    }
+
+    /// A log that was not parked, as under SCSI-2, is closed first, or the next owner would record
+    /// an interruption.
+    fn release(&mut self) {
+        let Some(log) = self.claimed.take() else {
+            return self.term.arbiter.release();
+        };
+        let (end, limit) = (self.term_end(), self.stop_time);
+        self.inbox.spawn(move || {
+            within(limit, move || term_end::close(&log, end));
+            Message::LogClosed
+        });
+    }
+
+    fn sync(&mut self) {
+        self.spawn_mount_action(|mount| Message::Synced(mount.sync()));
+    }
+
+    fn prepare_thaw(&mut self) -> bool {
+        self.take_address().is_ok()
+    }
+
+    fn execute(&mut self, output: Output) -> Option<Input> {
         match output {
             Output::Enter(phase) => {
                 if phase == Phase::Losing {
@@ -41,16 +87,15 @@ impl Session<'_> {
                     if let Some(log) = log {
                         term_end::close(&log, end);
                     }
-                    Message::Unmounted(mount.unmount())
+                    let error = mount.unmount().err().map(|error| error.to_string());
+                    Message::Term(TermEvent::Input(Input::Unmounted { error }))
                 });
             }
             Output::Detach => {
                 self.spawn_mount_action(|mount| Message::Detached(mount.detach()));
             }
-            Output::ClaimLog => return self.claim_log(),
             Output::KeepLog => {
                 if let Some(Ok(log)) = self.claim_result.take() {
-                    self.arbiter.record_log_claim(log.incarnation());
                     self.claimed = Some(log);
                 }
             }
@@ -58,27 +103,20 @@ impl Session<'_> {
             Output::BlameLog => self.report_log_failure(),
             Output::Mark => return self.send_hand_over_mark(),
             Output::Start => return self.start_command(),
-            Output::Stop if self.history.has_rival => {
-                self.command.iter().for_each(|it| it.stop(self.loss_grace));
+            Output::Stop => {
+                let grace = match self.history.has_rival {
+                    true => self.loss_grace,
+                    false => self.args.grace,
+                };
+                self.term.command.iter().for_each(|it| it.stop(grace));
             }
-            Output::Stop => self.command.iter().for_each(|it| it.stop(self.args.grace)),
-            Output::Kill => self.command.iter().for_each(SupervisedCommand::kill),
-            Output::Fence => self.command.iter().for_each(SupervisedCommand::fence),
-            Output::KillKeeper => {
-                self.command.iter().for_each(SupervisedCommand::kill_keeper);
-            }
-            Output::Release => {
-                if self.tenancy.allows_stop_mark() {
-                    self.arbiter.allow_stop_mark();
-                }
-                self.release();
-                self.show_wait_for_successor();
-            }
-            Output::Park => {
-                self.arbiter.park();
-                self.show_wait_for_successor();
-            }
-            Output::DisarmWatchdog => self.arbiter.disarm_watchdog(),
+            Output::Release | Output::Park => self.show_wait_for_successor(),
+            // The loop has done all that these need.
+            Output::ClaimLog
+            | Output::Kill
+            | Output::Fence
+            | Output::KillKeeper
+            | Output::DisarmWatchdog => {}
             Output::ReportStopped {
                 at,
                 why,
@@ -114,7 +152,9 @@ impl Session<'_> {
         }
         None
     }
+}
 
+impl Session<'_> {
     pub(super) fn print_remark(&mut self, text: &str) {
         let text = text.to_owned();
         self.print(What::Remark { text });
@@ -152,12 +192,9 @@ impl Session<'_> {
     // ------------------------------------------------------ the file system
 
     /// Runs `act` on the file system of `--mount`, on a separate thread.
-    pub(super) fn spawn_mount_action(&self, act: impl FnOnce(Mount) -> Message + Send + 'static) {
+    fn spawn_mount_action(&self, act: impl FnOnce(Mount) -> Message + Send + 'static) {
         if let Some(mount) = self.args.mount.clone() {
-            let inbox = self.inbox_tx.clone();
-            std::thread::spawn(move || {
-                let _loop_is_over = inbox.send(act(mount));
-            });
+            self.inbox.spawn(move || act(mount));
         }
     }
 
@@ -197,21 +234,6 @@ impl Session<'_> {
 
     // -------------------------------------------------------------- the log
 
-    fn claim_log(&self) -> Option<Input> {
-        let (Some(log), Some(ownership)) = (&self.log, self.arbiter.ownership()) else {
-            return Some(Input::LogFailed { fenced: true });
-        };
-        let inbox = self.inbox_tx.clone();
-        let reports = inbox.clone();
-        let on_finding = move |finding| {
-            let _loop_is_over = reports.send(Message::LogFinding(finding));
-        };
-        log.claim(ownership, self.epochs.clone(), on_finding, move |claimed| {
-            let _loop_is_over = inbox.send(Message::Log(claimed));
-        });
-        None
-    }
-
     fn report_log_failure(&mut self) {
         let Some(Err(error)) = self.claim_result.take() else {
             return;
@@ -228,24 +250,16 @@ impl Session<'_> {
     }
 
     fn send_hand_over_mark(&mut self) -> Option<Input> {
-        let (Some(log), Some(ownership)) = (self.claimed.clone(), self.arbiter.ownership()) else {
+        let Some((log, ownership)) = self.claimed.clone().zip(self.term.arbiter.ownership()) else {
             return Some(Input::NotMarked);
         };
         let epoch = log.epoch().0;
         self.print(What::LogParking { epoch });
-        let inbox = self.inbox_tx.clone();
         let Some(access) = &self.log else {
             return Some(Input::NotMarked);
         };
-        access.write_hand_over_mark(
-            log,
-            ownership,
-            self.term_end(),
-            self.successor,
-            move |sent| {
-                let _loop_is_over = inbox.send(Message::Parked(sent));
-            },
-        );
+        let on_done = (self.inbox).sender(|input| Message::Term(TermEvent::Input(input)));
+        access.write_hand_over_mark(log, ownership, self.term_end(), self.successor, on_done);
         None
     }
 }

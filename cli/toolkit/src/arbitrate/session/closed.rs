@@ -23,27 +23,6 @@ pub(super) fn warning_for_mount(args: &Args, mode: Mode) -> Option<String> {
 }
 
 impl Session<'_> {
-    /// Returns the stop as a release would have reported it, if this node has left the disk
-    /// reserved on purpose. That is as clean a stop, and has the same reason and exit code.
-    pub(super) fn as_requested(&self, why: &Stopped) -> Stopped {
-        match why {
-            Stopped::Released { .. } if self.arbiter.has_kept_disk_closed() => {
-                if self.tenancy.term_history().held {
-                    Stopped::Released { confirmed: true }
-                } else {
-                    Stopped::Withdrawn
-                }
-            }
-            Stopped::Released { .. }
-            | Stopped::NotTaken { .. }
-            | Stopped::Refused(_)
-            | Stopped::Deposed { .. }
-            | Stopped::SelfStop { .. }
-            | Stopped::Parked
-            | Stopped::Withdrawn => why.clone(),
-        }
-    }
-
     /// Returns whether this node has withdrawn while a key with its own number held the disk. After
     /// a reboot it first tests whether that key is a twin's, and leaves it in place meanwhile.
     fn has_withdrawn_as_holder(&self, why: &Stopped) -> bool {
@@ -57,7 +36,7 @@ impl Session<'_> {
 
     /// Builds the event for the arbiter's stop, and reports a remaining reservation to systemd.
     pub(super) fn stop_event(&self, why: &Stopped) -> What {
-        let mut event = event_text::stop_event(&self.as_requested(why), self.cluster);
+        let mut event = event_text::stop_event(&self.term.as_requested(why), self.cluster);
         if let (What::Stopped { words, .. }, Stopped::Parked, Some(_)) =
             (&mut event, why, self.successor)
         {
@@ -75,7 +54,7 @@ impl Session<'_> {
             kept_reserved,
             ..
         } = &mut event
-            && (self.arbiter.has_kept_disk_closed() || self.has_withdrawn_as_holder(why))
+            && (self.term.arbiter.has_kept_disk_closed() || self.has_withdrawn_as_holder(why))
         {
             self.manager.set_status("stopped; the disk stays reserved");
             *kept_reserved = true;

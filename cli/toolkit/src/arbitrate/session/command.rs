@@ -9,13 +9,14 @@ use quorum_arbiter::keeper::guard::Guard;
 use quorum_arbiter::keeper::{
     Cgroup, CommandUpdate, DEADLINE_EXPIRED_ERRNO, DeadlineAction, Job, Report, SupervisedCommand,
 };
+use quorum_arbiter::term::{Tenant as _, TermEvent};
 use quorum_protocol::tenancy::{FreezeInput, Input, Phase};
 
 impl Session<'_> {
     /// Starts the guard process if there is a command, so that it is ready before the takeover.
     pub(super) fn start_guard(&mut self) {
         if !self.args.command.is_empty() {
-            let inbox = self.inbox_tx.clone();
+            let inbox = self.inbox.0.clone();
             self.guard = Guard::start(None, move |text| {
                 let _loop_is_over = inbox.try_send(Message::Unguarded(text));
             });
@@ -23,13 +24,13 @@ impl Session<'_> {
     }
 
     /// Starts the command under a keeper process, which tracks the proof of disk ownership. Returns
-    /// an input for `Tenancy` if the start cannot even be attempted.
+    /// the result if the start cannot even be attempted.
     pub(super) fn start_command(&mut self) -> Option<Input> {
         let not_started = |errno| {
             let unproved = false;
             Some(Input::NotStarted { errno, unproved })
         };
-        let Some(ownership) = self.arbiter.ownership() else {
+        let Some(ownership) = self.term.arbiter.ownership() else {
             return not_started(None);
         };
         match self.take_address() {
@@ -50,19 +51,16 @@ impl Session<'_> {
             .with(self.environment())
             .in_cgroup(self.command_cgroup());
         let job = Guard::cover(self.guard.as_ref(), job, None);
-        let inbox = self.inbox_tx.clone();
-        let kept = self.arbiter.lock_descriptors().and_then(|locks| {
-            SupervisedCommand::start(job.holding(locks), move |fate| {
-                let _loop_is_over = inbox.send(Message::Command(fate));
-            })
-        });
+        let report = self.inbox.sender(Message::Command);
+        let locks = self.term.arbiter.lock_descriptors();
+        let kept = locks.and_then(|locks| SupervisedCommand::start(job.holding(locks), report));
         match kept {
             Ok(kept) => {
                 kept.follow(ownership);
                 if let Some(Ok(mount)) = self.args.mount.as_ref().map(Mount::listed) {
                     kept.shut_down_if_orphaned(&mount);
                 }
-                self.command = Some(kept);
+                self.term.command = Some(kept);
                 None
             }
             Err(error) => {
@@ -93,10 +91,7 @@ impl Session<'_> {
 
     fn environment(&self) -> Vec<(&'static str, String)> {
         let mut environment = vec![("QCTL_DISK", self.args.disk.clone())];
-        let key = self
-            .arbiter
-            .ownership()
-            .and_then(|ownership| ownership.key());
+        let key = self.term.arbiter.ownership().and_then(|it| it.key());
         environment.extend(key.map(|key| ("QCTL_KEY", key.to_string())));
         let epoch = self.claimed.as_ref().map(|log| log.epoch());
         environment.extend(epoch.map(|epoch| ("QCTL_EPOCH", epoch.to_string())));
@@ -112,7 +107,7 @@ impl Session<'_> {
                 self.watch_service();
             }
             CommandUpdate::Told(Report::NotStarted { errno }) => {
-                self.command = None;
+                self.term.command = None;
                 self.withdraw_service();
                 self.step(Input::NotStarted {
                     errno: Some(errno),
@@ -121,7 +116,7 @@ impl Session<'_> {
             }
             CommandUpdate::Told(Report::Terminating { unproved }) => {
                 self.history.was_terminated = true;
-                let why = match (unproved, self.tenancy.phase()) {
+                let why = match (unproved, self.term.phase()) {
                     (true, _) => "ownership of the disk was not confirmed in time",
                     (false, Phase::Losing) => "the disk is lost",
                     (false, Phase::Owning | Phase::Stopping) => "asked to stop",
@@ -138,21 +133,21 @@ impl Session<'_> {
             }
             CommandUpdate::Told(Report::Ended { status }) => {
                 self.history.has_exited_itself =
-                    !self.history.was_terminated && self.tenancy.phase() == Phase::Owning;
+                    !self.history.was_terminated && self.term.phase() == Phase::Owning;
                 self.on_command_exit(status);
             }
             CommandUpdate::Told(Report::Frozen) => {
                 self.withdraw_service();
                 self.print(What::CommandFrozen);
                 self.manager.set_status("the command is frozen");
-                self.step_freeze(FreezeInput::Frozen);
+                self.apply(TermEvent::Freeze(FreezeInput::Frozen));
             }
             CommandUpdate::Told(Report::Thawed) => {
                 self.print(What::CommandThawed);
                 self.manager.set_status("owner of the disk");
-                self.step_freeze(FreezeInput::Thawed);
+                self.apply(TermEvent::Freeze(FreezeInput::Thawed));
                 // A late report of the freeze may have withdrawn the address again.
-                if self.tenancy.phase() == Phase::Owning && self.take_address().is_ok() {
+                if self.term.phase() == Phase::Owning && self.take_address().is_ok() {
                     self.watch_service();
                 }
             }
@@ -172,7 +167,7 @@ impl Session<'_> {
         self.history.exited_at = Some(quorum_arbiter::arbiter::now());
         self.print(What::CommandEnded { status });
         self.withdraw_service();
-        self.command = None;
+        self.term.command = None;
         self.step(Input::Ended { status });
     }
 }

@@ -4,18 +4,19 @@ use super::Session;
 use qlog::maintenance::Ending;
 use quorum_arbiter::hand_over::Successor;
 use quorum_arbiter::host::presence::PresenceFile;
+use quorum_arbiter::term::Tenant as _;
 use quorum_protocol::tenancy::{Input, Phase};
 
 impl Session<'_> {
     /// Ends the term as SIGUSR2 does, in favour of `successor`.
     pub(super) fn on_hand_over_request(&mut self, successor: Successor) {
-        let phase = self.tenancy.phase();
+        let phase = self.term.phase();
         if !matches!(phase, Phase::Owning | Phase::Stopping) {
             return;
         }
         if let Some(node) = successor {
             self.successor = successor;
-            self.arbiter.name_successor(node);
+            self.term.arbiter.name_successor(node);
             self.print_remark(&format!(
                 "an operator has asked for a hand-over to node {node}"
             ));

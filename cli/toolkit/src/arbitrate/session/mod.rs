@@ -1,13 +1,10 @@
-//! The arbitration driver: receives events from the arbiter, signals and the command, and feeds the
-//! arbiter.
-//!
-//! The [`Tenancy`](quorum_protocol::tenancy) machine decides what to do and in which order. This
-//! module passes it the events and executes its outputs.
+//! One attempt of `qctl arbitrate`, as a tenant of the loop in [`quorum_arbiter::term`]. Like that
+//! loop it never blocks, so it prints through a thread.
 //!
 //! | file | contents |
 //! |---|---|
-//! | this one | the main loop, which translates messages to inputs |
-//! | `actions` | executes outputs on the arbiter, the disk and the service manager |
+//! | this one | the start, the messages of other threads, and the verdict |
+//! | `actions` | what the loop asks of its tenant |
 //! | `closed` | a disk that stays reserved after this node has stopped |
 //! | `command` | the command that runs while this node owns the disk |
 //! | `freeze` | freezing and thawing that command |
@@ -16,13 +13,6 @@
 //! | `service` | the command's address and health check |
 //! | `start` | prerequisites for starting |
 //! | `term_end` | what the log records about the end of the term |
-//!
-//! Invariants:
-//! * The loop never blocks. It prints through a thread, the keeper acts independently, and calls
-//!   that may hang in the kernel run on separate threads.
-//! * A keeper that does not stop the command in time is killed together with the command, before
-//!   another node can become the owner.
-//! * This loop feeds the arbiter, so an owner whose `qctl` hangs stops itself.
 
 mod actions;
 mod closed;
@@ -61,26 +51,27 @@ use nix::sys::signal::Signal;
 use qlog::maintenance::Ending;
 use qlog::{ClaimError, OpenError};
 use quorum_arbiter::arbiter::{
-    Arbiter, ArbiterEvent, ContendOptions, Notice, Scheduling, make_thread_urgent, now,
+    ArbiterEvent, ContendOptions, Notice, Scheduling, make_thread_urgent, now,
 };
 use quorum_arbiter::hand_over::Successor;
 use quorum_arbiter::host::epoch_file::EpochFile;
 use quorum_arbiter::host::presence::{Presence, PresenceFile, Program};
 use quorum_arbiter::keeper::guard::Guard;
-use quorum_arbiter::keeper::{CommandUpdate, DEADLINE_EXPIRED_ERRNO, SupervisedCommand};
-use quorum_arbiter::log::{LogError, ParkError};
+use quorum_arbiter::keeper::{CommandUpdate, DEADLINE_EXPIRED_ERRNO};
+use quorum_arbiter::log::LogError;
 use quorum_arbiter::rehearsal::{Takeover, Update};
+use quorum_arbiter::term::{self, Tenant as _, Term, TermEvent};
+use quorum_protocol::Instant;
 use quorum_protocol::arbitration::{
     ClusterTag, Event, KeyParts, Mode, Refused, StopMark, StopMarks, Stopped,
 };
-use quorum_protocol::tenancy::{Input, LogPlace, Setup as TenancySetup, Tenancy};
-use quorum_protocol::times::Times;
-use quorum_protocol::{Instant, Machine as _};
+use quorum_protocol::tenancy::{self, Input, LogPlace};
 use scsi::reservation::Reservation;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// Capacity of the inbox, far above any backlog that the loop builds up.
@@ -92,10 +83,8 @@ const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(500);
 
 /// A message to the main loop.
 enum Message {
-    /// A notice from the arbiter.
-    Notice(Notice),
-    /// The arbiter has terminated.
-    ArbiterExited,
+    /// An event that the loop handles itself.
+    Term(TermEvent),
     /// The process received a signal, usually a request to stop.
     Signal(Signal),
     /// An operator has asked for a hand-over.
@@ -108,12 +97,8 @@ enum Message {
     Mounted(io::Result<String>),
     /// The result of flushing the file system after a pause.
     Synced(io::Result<()>),
-    /// The result of unmounting.
-    Unmounted(io::Result<()>),
     /// The result of detaching the file system after the disk was lost.
     Detached(io::Result<()>),
-    /// The result of writing the hand-over mark to the log.
-    Parked(Result<(), ParkError>),
     /// The log is closed for a release, or has not responded in time.
     LogClosed,
     /// The guard process cannot be started.
@@ -124,23 +109,38 @@ enum Message {
     Rehearsal(Update),
     /// Why this waiting node could not mount the file system, or `None` once it could.
     MountObstacle(Option<String>),
-    /// A failure to turn multipath's queueing off or on.
-    Queueing(String),
+    /// The result of turning multipath's queueing off or on.
+    Queueing(Result<(), String>),
     /// An event of the address or of a health check.
     Service(service::Update),
 }
 
+/// The sending end of the loop's messages.
+struct Inbox(SyncSender<Message>);
+
+impl Inbox {
+    /// Returns a callback with which another thread sends its values.
+    fn sender<T>(&self, wrap: fn(T) -> Message) -> impl Fn(T) + use<T> {
+        let inbox = self.0.clone();
+        move |value| drop(inbox.send(wrap(value)))
+    }
+
+    /// Runs `act`, which may hang, on a new thread, and sends its result.
+    fn spawn(&self, act: impl FnOnce() -> Message + Send + 'static) -> JoinHandle<()> {
+        let inbox = self.0.clone();
+        std::thread::spawn(move || drop(inbox.send(act())))
+    }
+}
+
 struct Session<'a> {
     args: &'a Args,
-    arbiter: Arbiter,
-    /// The state machine that decides what to do with the disk.
-    tenancy: Tenancy,
+    term: Term,
     printer: Printer,
     /// The current state, for metrics and the presence file.
     status: &'a LiveStatus,
     presence_file: Option<PresenceFile>,
     manager: ServiceManager,
-    inbox_tx: SyncSender<Message>,
+    inbox: Inbox,
     cluster: ClusterTag,
     node: u8,
     /// Time between TERM and KILL when the disk is lost.
@@ -151,7 +151,7 @@ struct Session<'a> {
     site: Site,
     command_record: Option<CommandRecordFile>,
     /// The thread that fails multipath's queue, once the disk is lost.
-    unqueueing: Option<std::thread::JoinHandle<()>>,
+    unqueueing: Option<JoinHandle<()>>,
     /// Access to the quorum log, if one is configured.
     log: Option<LogAccess>,
     epochs: EpochFile,
@@ -159,21 +159,20 @@ struct Session<'a> {
     claimed: Option<Arc<OwnedLog>>,
     /// The result of the log claim that is currently being handled.
     claim_result: Option<Result<Arc<OwnedLog>, LogError>>,
-    command: Option<SupervisedCommand>,
     service: service::Service,
     guard: Option<Guard>,
-    /// The number of the arbiter's term, which increases when it resumes after a pause.
-    term: u64,
     /// Whether the command would survive a pause under `--freeze-for`, as last reported.
     is_protected: bool,
     signals: &'a Arc<Signals>,
     signalled_at: Option<Instant>,
+    /// When the service manager's watchdog was last reset.
+    pinged_at: Instant,
     /// The node that an operator has named as the next owner.
     successor: Successor,
     history: History,
 }
 
-/// The facts that determine the exit code, in addition to those that `Tenancy` records.
+/// The facts that determine the exit code, in addition to those that the loop records.
 #[derive(Default)]
 struct History {
     clean_rounds: u64,
@@ -240,10 +239,11 @@ pub(super) fn run(
     context: &mut Context,
 ) -> Result<Attempt, Failure> {
     let began = clock::now();
-    let (inbox_tx, incoming) = sync_channel(INBOX_MAX);
+    let (sender, incoming) = sync_channel(INBOX_MAX);
+    let inbox = Inbox(sender);
     let config = setup.settings.config.clone();
     let (cluster, node, times) = (config.cluster, config.node.0, config.times);
-    let tenancy = tenancy_setup(args, config.mode, times.stop_time).build();
+    let plan = tenancy_setup(args, config.mode, times.stop_time);
     let options = ContendOptions {
         in_line: false,
         asks_first: false,
@@ -267,6 +267,8 @@ pub(super) fn run(
         .disk
         .contend(lun, reader, setup.settings, options)
         .map_err(|error| failure_from_start_error(&error))?;
+    let term = Term::start(arbiter, plan, times, inbox.sender(Message::Term))
+        .map_err(|error| cannot_start_error(&error.to_string()))?;
     let quiet = Output::new(context.global.json, context.global.color);
     let output = std::mem::replace(&mut context.output, quiet);
     let (shown, contends_again) = (Arc::clone(status), args.again);
@@ -274,13 +276,10 @@ pub(super) fn run(
         contends_again,
         ..shown.presence()
     };
-    let requests = inbox_tx.clone();
-    let hand_over = move |successor| {
-        let _loop_is_over = requests.send(Message::HandOver(successor));
-    };
+    let hand_over = inbox.sender(Message::HandOver);
     let mut session = Session {
         args,
-        tenancy,
+        term,
         printer: Printer::start(output, args.events.time_column(began.monotonic_ns)),
         presence_file: PresenceFile::create(&runtime_dir, Program::Arbitrate, presence, hand_over),
         status,
@@ -296,24 +295,22 @@ pub(super) fn run(
         epochs: setup.epochs,
         claimed: None,
         claim_result: None,
-        command: None,
         service: service::Service::with(address),
         guard: None,
-        term: 1,
         is_protected: true,
         signals,
         signalled_at: None,
+        pinged_at: Instant::ZERO,
         successor: None,
         history: History::default(),
-        inbox_tx,
-        arbiter,
+        inbox,
     };
     session.print_at(began, setup.started);
     for text in setup.remarks.into_iter().chain(warning) {
         session.print(What::Remark { text });
     }
     if let Some(device) = &setup.device
-        && let Err(error) = session.arbiter.watch_for_resets(device)
+        && let Err(error) = session.term.arbiter.watch_for_resets(device)
     {
         let text = format!(
             "cannot receive kernel events ({error}): if another node resets the disk, the disk is unprotected until the next reservation check, possibly without a warning"
@@ -321,7 +318,7 @@ pub(super) fn run(
         session.print(What::Remark { text });
     }
     session.show_takeover();
-    session.spawn_inbox_forwarders();
+    session.forward_signals();
     session.restore_earlier_queueing();
     let mount_rehearsal = session.start_mount_rehearsal();
     let _address_rehearsal = session.start_address_rehearsal();
@@ -330,19 +327,16 @@ pub(super) fn run(
     // This thread feeds the arbiter, so it needs the same priority as the arbiter's threads. Those
     // threads already report if the priority is denied.
     let _best_effort = make_thread_urgent();
-    session.main_loop(
-        &incoming,
-        session.manager.ping_interval().min(times.self_stop / 4),
-    );
+    term::run(&mut session, &incoming, Session::handle_message);
     drop(mount_rehearsal);
     session.withdraw_service();
     session.restore_queueing();
-    Ok(session.finish(&times, setup.default_node, context))
+    Ok(session.finish(setup.default_node, context))
 }
 
-/// Returns the options of `Tenancy` for these arguments.
-fn tenancy_setup(args: &Args, mode: Mode, stop_time: Duration) -> TenancySetup {
-    TenancySetup {
+/// Returns the options of the term for these arguments.
+fn tenancy_setup(args: &Args, mode: Mode, stop_time: Duration) -> tenancy::Setup {
+    tenancy::Setup {
         command: !args.command.is_empty(),
         mounts: args.mount.is_some(),
         log: args.log.as_ref().map(|place| match place {
@@ -358,19 +352,9 @@ fn tenancy_setup(args: &Args, mode: Mode, stop_time: Duration) -> TenancySetup {
 }
 
 impl Session<'_> {
-    /// Starts two threads that forward arbiter notices and signals to the inbox.
-    fn spawn_inbox_forwarders(&self) {
-        let notices = self.arbiter.notices();
-        let incoming = self.inbox_tx.clone();
-        std::thread::spawn(move || {
-            while let Some(notice) = notices.next() {
-                if incoming.send(Message::Notice(notice)).is_err() {
-                    return;
-                }
-            }
-            let _loop_is_over = incoming.send(Message::ArbiterExited);
-        });
-        let incoming = self.inbox_tx.clone();
+    /// Starts a thread that forwards signals to the inbox.
+    fn forward_signals(&self) {
+        let incoming = self.inbox.0.clone();
         let signals = Arc::clone(self.signals);
         std::thread::spawn(move || {
             loop {
@@ -383,90 +367,38 @@ impl Session<'_> {
         });
     }
 
-    fn main_loop(&mut self, incoming: &Receiver<Message>, feed_interval: Duration) {
-        let mut pinged_at = Instant::ZERO;
-        while !self.tenancy.is_over() {
-            self.arbiter.feed();
-            if now().saturating_since(pinged_at) >= self.manager.ping_interval() {
-                pinged_at = now();
-                self.manager.ping_watchdog();
-            }
-            let due = self.tenancy.next_deadline();
-            let left = due.map_or(feed_interval, |due| due.saturating_since(now()));
-            // The session holds a sender, so the channel cannot disconnect. The only possible error
-            // is a timeout.
-            if let Ok(incoming) = incoming.recv_timeout(left.min(feed_interval)) {
-                self.handle_message(incoming);
-            }
-            self.step(Input::Tick);
-        }
-    }
-
-    /// Passes `input` to `Tenancy` and executes the outputs.
-    fn step(&mut self, input: Input) {
-        let mut inputs = VecDeque::from([input]);
-        while let Some(input) = inputs.pop_front() {
-            self.refresh_right();
-            self.tenancy.handle(now(), input);
-            let outputs: Vec<_> = self.tenancy.drain().collect();
-            for output in outputs {
-                inputs.extend(self.execute(output));
-            }
-            self.execute_freeze_outputs();
-        }
-    }
-
     fn handle_message(&mut self, incoming: Message) {
         match incoming {
-            Message::Notice(notice) => self.on_notice(&notice),
-            Message::ArbiterExited => self.step(Input::ArbiterOver),
+            Message::Term(event) => self.apply(event),
             Message::Signal(signal) => self.on_signal(signal),
             Message::HandOver(successor) => self.on_hand_over_request(successor),
             Message::Command(fate) => self.on_command_report(fate),
             Message::Log(result) => self.on_claim_result(result),
             Message::Mounted(mounted) => self.on_mount_result(mounted),
             Message::Synced(synced) => self.on_sync_result(synced),
-            Message::Unmounted(done) => self.step(Input::Unmounted {
-                error: done.err().map(|error| error.to_string()),
-            }),
             Message::Detached(done) => {
                 self.print_unmounted(done.err().map(|error| error.to_string()));
                 self.step(Input::Detached);
             }
-            Message::Parked(Err(ParkError::NotOwner)) => self.step(Input::NotMarked),
-            Message::Parked(sent) => {
-                // Another node may see the hand-over marker and take the disk before this node has
-                // read the mark back.
-                let arrived = self.log.as_ref().is_some_and(LogAccess::only_a_read_failed);
-                let error = sent.err().map(|error| error.to_string());
-                self.step(Input::Marked { error, arrived });
-            }
             Message::Rehearsal(update) => self.on_rehearsal_update(update),
             Message::MountObstacle(obstacle) => self.on_mount_obstacle(obstacle),
-            Message::Queueing(why) => self.print_remark(&why),
+            Message::Queueing(Ok(())) => {}
+            Message::Queueing(Err(why)) => self.print_remark(&why),
             Message::Unguarded(why) => {
                 self.service.is_unguarded = true;
                 self.print_remark(&why);
             }
             Message::Service(update) => self.on_service_update(update),
-            Message::LogClosed => self.arbiter.release(),
-            Message::LogFinding(Finding::Superseded) => {
-                // The next claim decides whether the term can continue.
-                self.tenancy.write_failed(now());
-                self.step(Input::Tick);
-            }
-            Message::LogFinding(Finding::Damage(text)) => {
-                self.print(What::Remark { text });
-            }
+            Message::LogClosed => self.term.arbiter.release(),
+            Message::LogFinding(Finding::Superseded) => self.apply(TermEvent::WriteFailed),
+            Message::LogFinding(Finding::Damage(text)) => self.print(What::Remark { text }),
         }
     }
 
     fn on_notice(&mut self, notice: &Notice) {
-        // Let `Tenancy` report that the arbiter stopped, because the meaning of a stop depends on
-        // what was sent to the disk earlier.
-        if let ArbiterEvent::Arbitration(Event::Stopped(why)) = &notice.what {
-            let (at, why) = (notice.at, why.clone());
-            return self.step(Input::Stopped { at, why });
+        // The machine reports a stop, whose meaning depends on what was sent to the disk earlier.
+        if matches!(notice.what, ArbiterEvent::Arbitration(Event::Stopped(_))) {
+            return;
         }
         self.print_at(
             instant_to_moment(notice.at),
@@ -474,10 +406,7 @@ impl Session<'_> {
         );
         match &notice.what {
             ArbiterEvent::Arbitration(event) => self.on_arbitration_event(event),
-            ArbiterEvent::SelfStopTimer { .. } => {
-                self.history.thaw_obstacle = None;
-                self.step(Input::Fenced);
-            }
+            ArbiterEvent::SelfStopTimer { .. } => self.history.thaw_obstacle = None,
             ArbiterEvent::WatchdogFailed { why, .. } => self.history.watchdog = Some(why.clone()),
             ArbiterEvent::Serials(_)
             | ArbiterEvent::Unprivileged { .. }
@@ -498,22 +427,13 @@ impl Session<'_> {
     fn on_arbitration_event(&mut self, event: &Event) {
         self.history.record_wait_reason(event);
         match event {
-            Event::Held { .. } => {
-                self.history.clean_rounds += 1;
-                self.step(Input::Held);
-            }
+            Event::Held { .. } => self.history.clean_rounds += 1,
             Event::Registered { key, .. } => {
                 self.history.has_left_mark |= StopMark::decode(*key).is_some();
             }
-            Event::Retaken { .. } => self.step(Input::Retaken),
-            Event::Owner { .. } => {
-                self.report_protection();
-                self.step(Input::Owner);
-            }
-            Event::Defended { proved_at } => {
+            Event::Owner { .. } => self.report_protection(),
+            Event::Defended { .. } => {
                 self.history.clean_rounds += 1;
-                let proved_at = *proved_at;
-                self.step(Input::Defended { proved_at });
                 self.report_protection();
             }
             Event::Found { registrations, .. } => {
@@ -528,7 +448,7 @@ impl Session<'_> {
     }
 
     fn on_claim_result(&mut self, result: Result<Claim, LogError>) {
-        let input = match &result {
+        let event = match &result {
             Ok(claim) => {
                 self.print(What::LogClaimed {
                     epoch: claim.log.epoch().0,
@@ -540,15 +460,15 @@ impl Session<'_> {
                 if let Some(warning) = &claim.warning {
                     self.print_remark(&format!("warning: {warning}"));
                 }
-                self.tenancy.write_succeeded();
-                Input::LogClaimed
+                self.apply(TermEvent::WriteSucceeded);
+                TermEvent::Claimed(claim.log.incarnation())
             }
-            Err(error) => Input::LogFailed {
+            Err(error) => TermEvent::Input(Input::LogFailed {
                 fenced: matches!(
                     error,
                     LogError::Fenced(_) | LogError::Claim(ClaimError::Fenced(_))
                 ),
-            },
+            }),
         };
         self.history.has_rival = matches!(result, Err(LogError::Claim(ClaimError::Lost { .. })));
         self.history.has_claim_io_failed = !self.history.has_rival
@@ -558,8 +478,8 @@ impl Session<'_> {
             );
         self.history.thaw_obstacle.take_if(|_| result.is_ok());
         self.claim_result = Some(result.map(|claim| claim.log));
-        self.step(input);
-        // `Tenancy` has left the error here if it will try again.
+        self.apply(event);
+        // The error is still here if the machine will try again.
         if let Some(Err(error)) = self.claim_result.take() {
             self.report_thaw_obstacle(&error);
         }
@@ -585,7 +505,7 @@ impl Session<'_> {
 
     fn on_signal(&mut self, signal: Signal) {
         if signal == PARKED_SIGNAL {
-            return self.arbiter.notify_handover();
+            return self.term.arbiter.notify_handover();
         }
         let at = now();
         let before = self.signalled_at.replace(at);
@@ -610,7 +530,7 @@ impl Session<'_> {
 
     fn print_at(&mut self, at: Moment, what: What) {
         let record = Record::new(at, self.node, what);
-        let changed = self.status.update(&record, || self.arbiter.ownership());
+        let changed = (self.status).update(&record, || self.term.arbiter.ownership());
         if let (true, Some(note)) = (changed, &self.presence_file) {
             note.refresh();
         }
@@ -623,7 +543,7 @@ impl Session<'_> {
 
     /// Returns why another attempt follows this verdict, if one does.
     fn reason_to_repeat(&self, verdict: &Result<Exit, Failure>) -> Option<String> {
-        let past = self.tenancy.term_history();
+        let past = self.term.history();
         let has_stalled = past.not_started == Some(DEADLINE_EXPIRED_ERRNO);
         match verdict {
             _ if !self.may_contend_again() || past.waited_out => None,
@@ -638,14 +558,9 @@ impl Session<'_> {
         }
     }
 
-    fn finish(
-        mut self,
-        times: &Times,
-        default_node: Option<DefaultNode>,
-        context: &mut Context,
-    ) -> Attempt {
-        let tenancy = self.tenancy.term_history().clone();
-        let stopped = tenancy.stopped.as_ref().map(|why| self.as_requested(why));
+    fn finish(mut self, default_node: Option<DefaultNode>, context: &mut Context) -> Attempt {
+        let tenancy = self.term.history().clone();
+        let stopped = (tenancy.stopped.as_ref()).map(|why| self.term.as_requested(why));
         let last_error = self.history.last_error.as_deref();
         let takeover = &self.history.takeover;
         let failed_rehearsal =
@@ -682,8 +597,7 @@ impl Session<'_> {
         let sick_terms = again::count_sick_terms(self.service.is_sick, tenancy.owned);
         let (reason, pause) = (
             renumbered.or_else(|| self.reason_to_repeat(&verdict)),
-            self.tenancy.pause_after(times)
-                + again::pause_after_sickness(self.service.is_sick, sick_terms),
+            self.term.pause() + again::pause_after_sickness(self.service.is_sick, sick_terms),
         );
         let again_in = reason.is_some().then_some(pause);
         self.print(match reason {

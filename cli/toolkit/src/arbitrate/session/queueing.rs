@@ -11,27 +11,22 @@ const RESTORE_TIMEOUT: Duration = Duration::from_secs(3);
 impl Session<'_> {
     /// Fails the writes that are queued for the lost disk, on a separate thread.
     pub(super) fn fail_queued_writes(&mut self) {
-        let (site, inbox) = (self.site.clone(), self.inbox_tx.clone());
-        self.unqueueing.get_or_insert_with(|| {
-            std::thread::spawn(move || {
-                if let Err(why) = queueing::disable(&site) {
-                    let _loop_is_over = inbox.send(Message::Queueing(format!(
-                        "cannot fail the writes that multipath has queued ({why}); keep the disk \
-                         reserved until this host's paths have returned"
-                    )));
-                }
-            })
-        });
+        let site = self.site.clone();
+        let disable = move || {
+            Message::Queueing(queueing::disable(&site).map_err(|why| {
+                format!(
+                    "cannot fail the writes that multipath has queued ({why}); keep the disk \
+                     reserved until this host's paths have returned"
+                )
+            }))
+        };
+        (self.unqueueing).get_or_insert_with(|| self.inbox.spawn(disable));
     }
 
     /// Restores the queueing that an earlier attempt had to leave off, on a separate thread.
     pub(super) fn restore_earlier_queueing(&self) {
-        let (site, inbox) = (self.site.clone(), self.inbox_tx.clone());
-        std::thread::spawn(move || {
-            if let Err(why) = queueing::restore(&site) {
-                let _loop_is_over = inbox.send(Message::Queueing(why));
-            }
-        });
+        let site = self.site.clone();
+        (self.inbox).spawn(move || Message::Queueing(queueing::restore(&site)));
     }
 
     /// Restores the queueing at the end of an attempt.

@@ -30,21 +30,15 @@ impl Session<'_> {
             open_without_usages(&name, &global, &options).ok()
         };
         let open = (has_log || self.args.mount.is_some()).then(|| Box::new(open) as _);
-        let inbox = self.inbox_tx.clone();
-        let report = move |report| {
-            let _loop_is_over = inbox.send(Message::Rehearsal(report));
-        };
-        WaitingRehearsal::start(&self.arbiter, config, open, report)
+        let report = self.inbox.sender(Message::Rehearsal);
+        WaitingRehearsal::start(&self.term.arbiter, config, open, report)
             .inspect_err(|why| self.print_remark(&format!("cannot rehearse a takeover: {why}")))
             .ok()
     }
 
     /// Starts to check what the mount needs, for as long as the handle lasts.
     pub(super) fn start_mount_rehearsal(&self) -> Option<mount::Rehearsal> {
-        let inbox = self.inbox_tx.clone();
-        let report = move |obstacle| {
-            let _loop_is_over = inbox.send(Message::MountObstacle(obstacle));
-        };
+        let report = self.inbox.sender(Message::MountObstacle);
         let mount = self.args.mount.clone()?;
         Some(mount::Rehearsal::start(mount, self.mount_permit(), report))
     }
@@ -104,7 +98,7 @@ impl Session<'_> {
 
     /// Shows the verdict in the metrics, in the presence file and to the service manager.
     pub(super) fn show_takeover(&self) {
-        if self.tenancy.phase() != Phase::Contending {
+        if self.term.phase() != Phase::Contending {
             return;
         }
         let history = &self.history;

@@ -9,6 +9,7 @@ use crate::arbitrate::health::Watcher;
 use crate::arbitrate::record::What;
 use crate::common::exit::{Exit, Failure};
 use quorum_arbiter::process::threads;
+use quorum_arbiter::term::Tenant as _;
 use quorum_host::Trouble;
 use quorum_host::address::PROBE_TIMEOUT;
 use quorum_protocol::health_check::{Attempt, Limits, Readiness, Verdict};
@@ -66,11 +67,8 @@ pub(super) enum NotTaken {
 }
 
 impl Session<'_> {
-    fn service_sender(&self) -> impl Fn(Update) + Send + 'static + use<> {
-        let inbox = self.inbox_tx.clone();
-        move |update| {
-            let _loop_is_over = inbox.send(Message::Service(update));
-        }
+    fn service_sender(&self) -> impl Fn(Update) + use<> {
+        self.inbox.sender(Message::Service)
     }
 
     /// Starts to check what the address needs, for as long as the handle lasts.
@@ -95,9 +93,9 @@ impl Session<'_> {
         let Some(address) = self.service.address.clone() else {
             return Ok(());
         };
-        let ownership = self.arbiter.ownership().ok_or(NotTaken::Unproved)?;
+        let ownership = self.term.arbiter.ownership().ok_or(NotTaken::Unproved)?;
         let (send, within) = (self.service_sender(), PROBE_TIMEOUT.min(self.stop_time / 4));
-        self.arbiter.feed();
+        self.term.arbiter.feed();
         let taken = match self.guard.as_ref().filter(|_| !self.service.is_unguarded) {
             Some(guard) => {
                 let on_lapse = move |result| send(Update::Lapsed(result));
@@ -107,15 +105,15 @@ impl Session<'_> {
                 "without the guard process, it would outlast a qctl that is killed".to_owned(),
             )),
         };
-        self.arbiter.feed();
+        self.term.arbiter.feed();
         match taken {
             Ok(true) => self.print_address(true),
             Ok(false) => {}
             Err(_) if ownership.check().is_err() => return Err(NotTaken::Unproved),
             Err(why) => {
-                // The caller is in the middle of a step of `Tenancy`.
+                // The caller is in the middle of a step of the machine.
                 let update = Message::Service(Update::Unusable(why.clone()));
-                if self.command.is_none() || self.inbox_tx.try_send(update).is_err() {
+                if self.term.command.is_none() || self.inbox.0.try_send(update).is_err() {
                     self.record_sickness(address::unusable_error(&why));
                 }
                 return Err(NotTaken::Unusable);
@@ -126,7 +124,7 @@ impl Session<'_> {
 
     /// Starts the checks of a command that has started or thawed.
     pub(super) fn watch_service(&mut self) {
-        if self.tenancy.phase() != Phase::Owning || !self.service.watchers.is_empty() {
+        if self.term.phase() != Phase::Owning || !self.service.watchers.is_empty() {
             return;
         }
         let passed = Readiness::Passed(0);
@@ -182,10 +180,10 @@ impl Session<'_> {
     }
 
     pub(super) fn on_service_update(&mut self, update: Update) {
-        let is_watched = !self.service.watchers.is_empty() && self.tenancy.phase() == Phase::Owning;
+        let is_watched = !self.service.watchers.is_empty() && self.term.phase() == Phase::Owning;
         match update {
             Update::Lapsed(withdrawn) => self.report_withdrawal(withdrawn),
-            Update::Obstacle(why) if self.tenancy.phase() == Phase::Contending => {
+            Update::Obstacle(why) if self.term.phase() == Phase::Contending => {
                 self.on_address_obstacle(why.map(|why| why.0));
             }
             Update::Checked(verdict) if is_watched => {
@@ -216,7 +214,7 @@ impl Session<'_> {
 
     /// Ends the term as a hand-over does, so that a waiting host gets the disk.
     fn give_up_service(&mut self, failure: Failure) {
-        if self.tenancy.phase() == Phase::Owning {
+        if self.term.phase() == Phase::Owning {
             self.record_sickness(failure);
             self.step(Input::AskedToStop);
         }

@@ -1,11 +1,10 @@
 //! Records in the log's history how this node's term has ended.
 
-use super::{Message, Session};
+use super::Session;
 use crate::arbitrate::quorum_log::OwnedLog;
 use qlog::maintenance::{End, Ending, record_end};
 use quorum_arbiter::arbiter::now;
 use quorum_arbiter::host::wall_clock::wall_ms_at;
-use std::sync::mpsc::sync_channel;
 
 impl Session<'_> {
     /// Describes the end of a term whose command is gone.
@@ -17,27 +16,9 @@ impl Session<'_> {
         };
         End {
             ending,
-            status: self.tenancy.term_history().status,
+            status: self.term.history().status,
             wall_ms: Some(wall_ms_at(self.history.exited_at.unwrap_or_else(now))),
         }
-    }
-
-    /// Releases the disk. A log that was not parked, as under SCSI-2, is closed first, or the next
-    /// owner would record an interruption. That delays the release by at most the stop time.
-    pub(super) fn release(&mut self) {
-        let Some(log) = self.claimed.take() else {
-            return self.arbiter.release();
-        };
-        let (end, limit, inbox) = (self.term_end(), self.stop_time, self.inbox_tx.clone());
-        let (done, closed) = sync_channel(1);
-        std::thread::spawn(move || {
-            close(&log, end);
-            let _too_late = done.send(());
-        });
-        std::thread::spawn(move || {
-            let _timed_out = closed.recv_timeout(limit);
-            let _loop_is_over = inbox.send(Message::LogClosed);
-        });
     }
 }
 
