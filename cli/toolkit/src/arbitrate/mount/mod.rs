@@ -138,7 +138,7 @@ impl Mount {
             device: &self.source,
             directory: &target,
             driver: choose_driver(&found).map_err(io::Error::other)?,
-            run: &tools::run,
+            run: &tools::run_to_end,
         };
         let unattached = mounting
             .mount_unattached()

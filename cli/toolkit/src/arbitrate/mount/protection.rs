@@ -7,6 +7,7 @@ use crate::arbitrate::site::Site;
 use crate::arbitrate::{Args, tools};
 use crate::common::exit::{Exit, Failure};
 use quorum_host::btrfs::read_membership;
+use quorum_host::process::children::TOOL_TIMEOUT;
 use quorum_host::stack::Block;
 use scsi::disk::{Disk, UsageKind};
 use std::path::Path;
@@ -88,7 +89,7 @@ pub(in crate::arbitrate) fn admit_plain_volumes(disk: &mut Disk, device: &Path) 
 
 fn is_plain(holder: &str) -> bool {
     let name = Block::named(holder).map_or_else(String::new, |block| block.read("dm/name"));
-    let table = || tools::output("dmsetup", &["table".as_ref(), name.as_ref()]);
+    let table = || tools::output("dmsetup", &["table".as_ref(), name.as_ref()], TOOL_TIMEOUT);
     !name.is_empty() && table().is_ok_and(|table| has_only_plain_targets(&table))
 }
 
