@@ -18,6 +18,8 @@ pub mod lun;
 pub mod process;
 pub mod rehearsal;
 pub mod setup;
+#[cfg(feature = "cluster")]
+pub mod site;
 pub mod term;
 #[cfg(test)]
 mod test_dir;

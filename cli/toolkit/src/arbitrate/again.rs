@@ -4,13 +4,13 @@
 //! none, and passes every guard of a first start, so no old write can reach the disk once this node
 //! has registered again. The process keeps its ID.
 
-use super::mount::Mount;
 use super::signals::Signals;
 use super::systemd::ServiceManager;
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::print_warning;
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use quorum_arbiter::arbiter::now;
+use quorum_arbiter::site::mount::Mount;
 use serde::{Deserialize, Serialize};
 use std::ffi::{CString, OsString};
 use std::os::unix::ffi::OsStringExt;

@@ -1,11 +1,11 @@
 //! Refuses a `--log` that the next owner would not find, or that endangers a file system.
 
-use super::mount::protection::lies_on_disk;
 use super::quorum_log::LogLocation;
 use super::{Args, setup};
 use crate::common::exit::Failure;
 use crate::common::words::quoted;
 use nix::sys::statfs::{FsType, statfs};
+use quorum_arbiter::site::mount::protection::lies_on_disk;
 use scsi::disk::{AccessMethod, Disk};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

@@ -6,8 +6,6 @@
 //! * [`session`]: one attempt, as a tenant of the loop in [`quorum_arbiter::term`].
 //! * [`again`], [`signals`]: the next attempt after a loss (`--again`), and what prevents it.
 //! * [`address`], [`health`]: the command's floating address and its health check.
-//! * [`mount`]: the file system that the owner mounts (`--mount`).
-//! * [`command_cgroup`], [`site`], [`command_record`]: what the next start needs to clean up after a kill.
 //! * [`quorum_log`]: the log that the owner claims and parks in (`--log`).
 //! * [`log_placement`]: refusing a log that other nodes cannot share.
 //! * [`other_times`], [`retime`]: refusing a log with other times, and `qctl log retime`.
@@ -22,8 +20,6 @@
 
 mod address;
 mod again;
-mod command_cgroup;
-mod command_record;
 pub(crate) mod elect;
 mod erasing;
 mod event_text;
@@ -33,7 +29,6 @@ mod health;
 mod live_status;
 mod log_placement;
 mod log_verifier;
-mod mount;
 mod node_number;
 mod option_check;
 mod options;
@@ -41,7 +36,6 @@ mod other_times;
 mod outcome;
 mod phrases;
 mod printer;
-mod queueing;
 mod quorum_log;
 pub(crate) mod record;
 mod repeats;
@@ -49,11 +43,9 @@ pub(crate) mod retime;
 mod session;
 pub(crate) mod setup;
 mod signals;
-mod site;
 mod standby_thread;
 mod systemd;
 pub(crate) mod timeline;
-mod tools;
 pub(crate) mod units;
 
 use crate::common::exit::{Exit, Failure};
@@ -66,6 +58,7 @@ use options::{DiskConsents, EventOptions, IdentityOptions, TimesOptions};
 use other_times::Contender;
 use quorum_arbiter::disk::exclusion::Exclusion;
 use quorum_arbiter::process::memory;
+use quorum_arbiter::site::mount::Mount;
 use quorum_protocol::arbitration::Config;
 use setup::ModeArg;
 use signals::Signals;
@@ -169,7 +162,7 @@ pub(crate) struct Args {
     /// CMD exits. DEVICE is the disk, or a partition or volume on it. The log may be a file in it;
     /// a clean stop then does not park the disk, because no other node could read the mark
     #[arg(long, value_name = "DEVICE:DIR")]
-    mount: Option<mount::Mount>,
+    mount: Option<Mount>,
     /// Mount a device that the reservation does not protect. A node that has lost the disk can then
     /// still write to the file system, and destroy the next owner's data
     #[arg(long, requires = "mount")]

@@ -3,7 +3,6 @@
 //! The check reads no more than `qctl disk show`, and takes no lock, so it can run beside the
 //! arbiter whose command line it has.
 
-use super::mount::protection;
 use super::setup::{self, ModeArg};
 use super::{Args, log_placement, outcome};
 use crate::common::Context;
@@ -18,7 +17,7 @@ pub(super) fn run(args: &Args, context: &Context) -> Result<Exit, Failure> {
     args.validate()?;
     let disk = Session::disk_arg(args.disk.clone(), OPEN_TIMEOUT);
     let mut session = Session::open_to_inspect(&disk, context)?;
-    protection::refuse_unprotected(args, &setup::site(args, &session.disk)?)?;
+    setup::refuse_unprotected(args, &setup::site(args, &session.disk)?)?;
     let is_simulated = setup::simulated_host_dir(args).is_some();
     log_placement::check(args, &session.disk, is_simulated)?;
     if args.mode == ModeArg::Scsi2 || has_persistent_reservations(&mut session)? {

@@ -5,7 +5,6 @@
 
 use super::log_verifier::{Finding, LogVerifier};
 use super::other_times::Contender;
-use super::site::block_devices;
 use super::standby_thread::StandbyThread;
 use crate::common::exit::{Exit, Failure};
 use crate::common::words::quoted;
@@ -18,6 +17,7 @@ use quorum_arbiter::hand_over::Successor;
 use quorum_arbiter::host::epoch_file::EpochFile;
 use quorum_arbiter::log::{Claimed, ExpectedCluster, LogError, claim_on_host, write_mark};
 use quorum_arbiter::lun::Lun;
+use quorum_arbiter::site::block_devices;
 use quorum_protocol::arbitration::{NodeNumber, is_mark_for};
 use quorum_protocol::tenancy::Input;
 use quorum_protocol::times::Times;

@@ -1,12 +1,10 @@
 //! Turns the arguments into arbiter settings: opens the disk, and resolves the names.
 
 use super::Args;
-use super::mount::{LeftoverError, Leftovers, protection};
 use super::node_number::DefaultNode;
 use super::quorum_log::LogAccess;
 use super::record::What;
 use super::session::failure_from_start_error;
-use super::site::Site;
 use crate::common::Context;
 use crate::common::clock::ms;
 use crate::common::exit::{Exit, Failure};
@@ -20,6 +18,8 @@ use quorum_arbiter::setup::{
     ExpectedDisk, Guards, KnownDisks, LocalUse, OPEN_TIMEOUT, ReadyDisk, SessionLocks, SetupError,
     SharedContent,
 };
+use quorum_arbiter::site::mount::{Mount, protection};
+use quorum_arbiter::site::{LeftoverError, Leftovers, Site};
 use quorum_arbiter::text::advice::unmount_caution;
 use quorum_protocol::arbitration::{Config, Mode, NodeNumber, Policy};
 use scsi::disk::{ArbiterPreview, Disk, Options, Purpose, preview_arbiter};
@@ -111,7 +111,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     if args.freeze_for.is_some() {
         refuse_unsafe_freeze(mode)?;
     }
-    protection::refuse_unprotected(args, &site(args, checked.disk())?)?;
+    refuse_unprotected(args, &site(args, checked.disk())?)?;
     let mut exclusion = PendingProof::default();
     if mode == Mode::Spc2 {
         remove_dead_paths(checked.disk());
@@ -303,6 +303,35 @@ fn open(args: &Args, context: &Context, purpose: Purpose) -> Result<Disk, Failur
         protection::admit_plain_volumes(&mut disk, mount.source());
     }
     Ok(disk)
+}
+
+/// Refuses the start, unless the device is protected or the operator has accepted the risk. A
+/// device that does not exist yet is checked before it is mounted.
+pub(super) fn refuse_unprotected(args: &Args, site: &Site) -> Result<(), Failure> {
+    let Some(device) = args.mount.as_ref().map(Mount::source) else {
+        return Ok(());
+    };
+    if protection::lies_on_disk(device, site) {
+        return Ok(());
+    }
+    let (name, disk) = (device.display(), &args.disk);
+    match (args.freeze_for, device.exists()) {
+        (Some(_), exists) => Err(Failure::new(
+            if exists { Exit::Usage } else { Exit::NoSuch },
+            format!(
+                "--freeze-for cannot be used with --mount of {name}, which is not part of {disk}: \
+                 the kernel would keep writing to it after another node has taken over"
+            ),
+            "mount the arbitrated disk or one of its partitions, or omit --freeze-for",
+        )),
+        (None, true) if !args.accept_unfenced_mount => Err(Failure::new(
+            Exit::Unsafe,
+            format!("not started: {}", protection::unprotected(device)),
+            "arbitrate over the disk that has the file system, by its name in /dev; or accept \
+             the loss of synced data with --accept-unfenced-mount",
+        )),
+        (None, _) => Ok(()),
+    }
 }
 
 /// Refuses `--freeze-for` where a thaw could not be proved safe.

@@ -1,10 +1,8 @@
 //! Does what the loop asks of its tenant, on the disk and with the service manager.
 //!
-//! Calls that may hang in the kernel run on separate threads ([`crate::arbitrate::mount`],
-//! [`crate::arbitrate::quorum_log`]), which report their results to the main loop.
+//! Calls that may hang in the kernel run on separate threads, which report to the loop.
 
 use super::{Message, Session, instant_to_moment, term_end};
-use crate::arbitrate::mount::{Mount, Permit};
 use crate::arbitrate::record::What;
 use crate::arbitrate::setup::still_in_use_hint;
 use crate::arbitrate::{event_text, log_placement, quorum_log};
@@ -12,6 +10,7 @@ use crate::common::exit::{Exit, Failure, Outcome};
 use quorum_arbiter::arbiter::{Notice, Ownership, now};
 use quorum_arbiter::log::LogError;
 use quorum_arbiter::setup::within;
+use quorum_arbiter::site::mount::{Mount, Permit};
 use quorum_arbiter::term::{Tenant, Term, TermEvent};
 use quorum_protocol::arbitration::Stopped;
 use quorum_protocol::tenancy::{Input, Output, Phase};

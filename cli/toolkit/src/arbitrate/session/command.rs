@@ -2,13 +2,13 @@
 
 use super::service::NotTaken;
 use super::{Message, Session};
-use crate::arbitrate::command_cgroup::CommandCgroup;
-use crate::arbitrate::mount::Mount;
 use crate::arbitrate::record::What;
 use quorum_arbiter::keeper::guard::Guard;
 use quorum_arbiter::keeper::{
     Cgroup, CommandUpdate, DEADLINE_EXPIRED_ERRNO, DeadlineAction, Job, Report, SupervisedCommand,
 };
+use quorum_arbiter::site::CommandCgroup;
+use quorum_arbiter::site::mount::Mount;
 use quorum_arbiter::term::{Tenant as _, TermEvent};
 use quorum_protocol::tenancy::{FreezeInput, Input, Phase};
 
@@ -74,8 +74,8 @@ impl Session<'_> {
     /// and lets the next start end what is left of it.
     fn command_cgroup(&mut self) -> Option<Cgroup> {
         // An earlier record of this process has the same lock.
-        self.command_record = None;
-        let prepared = CommandCgroup::prepare(&self.site);
+        self.cgroup = None;
+        let mut prepared = CommandCgroup::prepare(&self.site);
         for remark in &prepared.remarks {
             self.print_remark(remark);
         }
@@ -85,8 +85,9 @@ impl Session<'_> {
                  SIGCONT undoes; run as root, or in a unit with Delegate=yes",
             );
         }
-        self.command_record = prepared.record;
-        prepared.cgroup
+        let cgroup = prepared.cgroup.take();
+        self.cgroup = Some(prepared);
+        cgroup
     }
 
     fn environment(&self) -> Vec<(&'static str, String)> {

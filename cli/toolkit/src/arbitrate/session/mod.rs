@@ -29,7 +29,6 @@ pub(super) use start::{block_signals, cannot_start_error, failure_from_start_err
 
 use super::address::Address;
 use super::again::{self, Attempt};
-use super::command_record::CommandRecordFile;
 use super::live_status::LiveStatus;
 use super::log_verifier::Finding;
 use super::node_number::DefaultNode;
@@ -39,7 +38,6 @@ use super::quorum_log::{Claim, LogAccess, LogLocation, OwnedLog};
 use super::record::{Record, What};
 use super::setup::Setup;
 use super::signals::{HAND_OVER_SIGNAL, PARKED_SIGNAL, Signals};
-use super::site::Site;
 use super::systemd::ServiceManager;
 use super::{Args, event_text};
 use crate::common::Context;
@@ -60,6 +58,7 @@ use quorum_arbiter::keeper::guard::Guard;
 use quorum_arbiter::keeper::{CommandUpdate, DEADLINE_EXPIRED_ERRNO};
 use quorum_arbiter::log::LogError;
 use quorum_arbiter::rehearsal::{Takeover, Update};
+use quorum_arbiter::site::{CommandCgroup, Site};
 use quorum_arbiter::term::{self, Tenant as _, Term, TermEvent};
 use quorum_protocol::Instant;
 use quorum_protocol::arbitration::{
@@ -149,7 +148,7 @@ struct Session<'a> {
     stop_time: Duration,
     /// Where the mount and the command are recorded.
     site: Site,
-    command_record: Option<CommandRecordFile>,
+    cgroup: Option<CommandCgroup>,
     /// The thread that fails multipath's queue, once the disk is lost.
     unqueueing: Option<JoinHandle<()>>,
     /// Access to the quorum log, if one is configured.
@@ -289,7 +288,7 @@ pub(super) fn run(
         loss_grace: setup.loss_grace,
         stop_time: times.stop_time,
         site: setup.site,
-        command_record: None,
+        cgroup: None,
         unqueueing: None,
         log: setup.log,
         epochs: setup.epochs,

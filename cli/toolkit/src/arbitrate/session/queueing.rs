@@ -1,8 +1,8 @@
 //! Turns multipath's queueing off at a loss, and on again when the writes are gone.
 
 use super::{Message, Session};
-use crate::arbitrate::queueing;
 use quorum_arbiter::setup::within;
+use quorum_arbiter::site::queueing;
 use std::time::Duration;
 
 /// How long the end of an attempt waits for multipathd.

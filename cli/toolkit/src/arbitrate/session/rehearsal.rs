@@ -1,13 +1,13 @@
 //! Rehearses the takeover while this node waits, prints what would fail, and shows the verdict.
 
 use super::{Message, Session};
-use crate::arbitrate::mount;
 use crate::arbitrate::record::What;
 use crate::common::Global;
 use crate::disk::opening::open_without_usages;
 use quorum_arbiter::host::presence::PresenceFile;
 use quorum_arbiter::rehearsal::{Report, Takeover, Update, WaitingRehearsal};
 use quorum_arbiter::setup::OPEN_TIMEOUT;
+use quorum_arbiter::site::mount;
 use quorum_protocol::arbitration::Config;
 use quorum_protocol::tenancy::Phase;
 use scsi::disk::Options;

@@ -12,14 +12,13 @@
 //!
 //! The first step cannot have the locks of the nexuses, because the old command holds them.
 
-use super::record::Record;
-use super::shut_down_and_detach;
-use crate::arbitrate::command_record::CommandRecord;
-use crate::arbitrate::queueing;
-use crate::arbitrate::site::{Site, read_record};
-use quorum_arbiter::arbiter::{LockError, lock_nexuses, now};
-use quorum_arbiter::keeper::Family;
-use quorum_arbiter::setup::{OPEN_TIMEOUT, within};
+use super::command_record::CommandRecord;
+use super::mount::record::Record;
+use super::mount::shut_down_and_detach;
+use super::{Site, queueing, read_record};
+use crate::arbiter::{LockError, lock_nexuses, now};
+use crate::keeper::Family;
+use crate::setup::{OPEN_TIMEOUT, within};
 use quorum_host::mounts::{Table, open_root, other_namespaces};
 use quorum_host::proc::pids;
 use scsi::host::lock_file;
@@ -37,15 +36,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What a start has found of other arbitrations for its disk.
 #[derive(Default)]
-pub(in crate::arbitrate) struct Leftovers {
+pub struct Leftovers {
     /// One note for each thing that was removed.
-    pub(in crate::arbitrate) removed: Vec<String>,
+    pub removed: Vec<String>,
     /// A process that is still running, and whose mount was therefore left alone.
-    pub(in crate::arbitrate) running: Option<u32>,
+    pub running: Option<u32>,
 }
 
 /// Why an old mount is still there.
-pub(in crate::arbitrate) enum LeftoverError {
+pub enum LeftoverError {
     /// A nexus is still locked.
     Lock(LockError),
     /// The kernel has not finished detaching this mount.
@@ -62,7 +61,7 @@ impl From<io::Error> for LeftoverError {
 
 impl Leftovers {
     /// Removes what the records of this site's disk name, unless their processes are running.
-    pub(in crate::arbitrate) fn remove(&mut self, site: &Site) -> Result<(), LeftoverError> {
+    pub fn remove(&mut self, site: &Site) -> Result<(), LeftoverError> {
         for path in CommandRecord::files_of(site) {
             if let Some(file) = lock_file::try_take(&path, Sharing::Exclusive)?
                 && read_record(&file).is_none_or(|record| self.end_command(site, &record))

@@ -1,6 +1,6 @@
 //! Runs the host's programs, such as mount(8), for the crate `quorum_host`.
 
-use quorum_arbiter::keeper::die_with_parent;
+use crate::keeper::die_with_parent;
 use quorum_host::process::children::{self, TOOL_TIMEOUT};
 use quorum_host::tools::{SEARCH_PATH, describe_failure};
 use std::ffi::OsStr;

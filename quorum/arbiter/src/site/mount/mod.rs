@@ -12,20 +12,17 @@
 //!   so that it cannot write even if it stays active.
 //!
 //! If this process is killed, the command's keeper shuts the file system down. The mount is
-//! recorded ([`record`]), so that the next start can remove it ([`leftovers`]).
+//! recorded, so that the next start can remove it ([`super::Leftovers`]).
 //!
-//! The system calls block, so they run on separate threads that report to the session.
+//! The system calls block, so the term's loop must not make them itself.
 
-mod leftovers;
-pub(super) mod protection;
-mod record;
+pub mod protection;
+pub(super) mod record;
 mod rehearsal;
 
-pub(super) use leftovers::{LeftoverError, Leftovers};
-pub(super) use rehearsal::Rehearsal;
+pub use rehearsal::Rehearsal;
 
-use super::site::Site;
-use super::tools;
+use super::{Site, tools};
 use nix::errno::Errno;
 use nix::mount::MntFlags;
 use nix::sys::statvfs::{FsFlags, fstatvfs};
@@ -58,7 +55,7 @@ const NOT_MOUNTED_ERRNO: Errno = Errno::EINVAL;
 
 /// A block device and its mount point.
 #[derive(Clone, Debug)]
-pub(super) struct Mount {
+pub struct Mount {
     source: PathBuf,
     target: PathBuf,
     /// The resolved target, while this process has mounted it. Locked while that changes.
@@ -69,10 +66,11 @@ pub(super) struct Mount {
 
 /// The devices that an arbitration may mount.
 #[derive(Clone, Debug)]
-pub(super) struct Permit {
-    pub(super) site: Site,
+pub struct Permit {
+    /// The arbitration.
+    pub site: Site,
     /// Whether the device may lie outside the site's disk.
-    pub(super) accepts_unfenced: bool,
+    pub accepts_unfenced: bool,
 }
 
 impl Permit {
@@ -105,17 +103,17 @@ impl FromStr for Mount {
 
 impl Mount {
     /// Formats the mount as `/dev/sdb1 on /srv/q`.
-    pub(super) fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         format!("{} on {}", self.source.display(), self.target.display())
     }
 
     /// Returns the block device.
-    pub(super) fn source(&self) -> &Path {
+    pub fn source(&self) -> &Path {
         &self.source
     }
 
     /// Returns the mount point.
-    pub(super) fn directory(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         &self.target
     }
 
@@ -124,7 +122,7 @@ impl Mount {
     /// # Errors
     /// Returns the kernel's error. Also fails if a file system is still active on the device,
     /// because mounting it again would show its cached data instead of the disk's contents.
-    pub(super) fn mount(&self, permit: &Permit) -> io::Result<String> {
+    pub fn mount(&self, permit: &Permit) -> io::Result<String> {
         let mut mounted_at = self.lock();
         self.ensure_unused(UNMOUNT_RETRIES)?;
         if let Some((_, why)) = foreign_paths(&self.source.to_string_lossy()).pop_first() {
@@ -159,7 +157,7 @@ impl Mount {
     }
 
     /// Returns the kernel's entry for this process's mount.
-    pub(super) fn listed(&self) -> io::Result<mounts::Mount> {
+    pub fn listed(&self) -> io::Result<mounts::Mount> {
         let table = Table::own()?;
         let record = self.record();
         let listed = record.as_ref().and_then(|it| it.find(&table, &self.source));
@@ -206,7 +204,7 @@ impl Mount {
     /// # Errors
     /// Fails if the file system is busy, or stays active after the unmount. The error names its
     /// users, if they can be identified.
-    pub(super) fn unmount(&self) -> io::Result<()> {
+    pub fn unmount(&self) -> io::Result<()> {
         let mut mounted_at = self.lock();
         if mounted_at.is_some() {
             // A busy file system may be detached later, which discards what is unwritten.
@@ -241,7 +239,7 @@ impl Mount {
     ///
     /// # Errors
     /// Fails if the file system stays active. If it supports shutdown, it cannot write even then.
-    pub(super) fn detach(&self) -> io::Result<()> {
+    pub fn detach(&self) -> io::Result<()> {
         let is_shut_down = self.shut_down_and_detach()?;
         self.ensure_unused(CHECKS_AFTER_LOSS)
             .map_err(|error| match is_shut_down {
@@ -292,7 +290,7 @@ impl Mount {
     ///
     /// # Errors
     /// Fails if a write was lost or the journal was aborted.
-    pub(super) fn sync(&self) -> io::Result<()> {
+    pub fn sync(&self) -> io::Result<()> {
         let root = self.open_root()?;
         nix::unistd::syncfs(&root)?;
         // The call succeeds on a file system that an error has made read-only.
@@ -325,7 +323,7 @@ impl Mount {
 }
 
 /// Detaches the mount at `at`, and returns whether its file system could be shut down first.
-fn shut_down_and_detach(root: io::Result<File>, at: &Path) -> io::Result<bool> {
+pub(super) fn shut_down_and_detach(root: io::Result<File>, at: &Path) -> io::Result<bool> {
     let is_shut_down = root.is_ok_and(|root| shutdown::shut_down(&root).is_ok());
     match unmount_at(at, MntFlags::MNT_DETACH) {
         Ok(()) | Err(NOT_MOUNTED_ERRNO | Errno::ENOENT) => Ok(is_shut_down),

@@ -10,13 +10,13 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// The thread that checks. It ends when this handle is dropped, and once the mount is made.
-pub(in crate::arbitrate) struct Rehearsal {
+pub struct Rehearsal {
     _stop: SyncSender<()>,
 }
 
 impl Rehearsal {
     /// Calls `report` with each new obstacle, and with `None` when the last one is gone.
-    pub(in crate::arbitrate) fn start(
+    pub fn start(
         mount: Mount,
         permit: Permit,
         report: impl Fn(Option<String>) + Send + 'static,

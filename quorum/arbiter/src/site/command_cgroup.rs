@@ -1,28 +1,36 @@
 //! Creates the cgroup in which a command runs.
 
+use super::Site;
 use super::command_record::CommandRecordFile;
-use super::site::Site;
-use crate::common::clock::since_boot;
+use crate::host::now;
+use crate::keeper::Cgroup;
 use nix::unistd::Pid;
-use quorum_arbiter::keeper::Cgroup;
 use std::fs::{File, read_to_string};
 use std::sync::LazyLock;
 
 /// The name of the command's cgroup. It includes a time, because a cgroup can outlive its process,
 /// and a later process with the same ID must not share what the old record names.
-static CGROUP_NAME: LazyLock<String> =
-    LazyLock::new(|| format!("qctl-command-{}-{}", Pid::this(), since_boot().as_nanos()));
+static CGROUP_NAME: LazyLock<String> = LazyLock::new(|| {
+    format!(
+        "qctl-command-{}-{}",
+        Pid::this(),
+        now().elapsed_since_zero().as_nanos()
+    )
+});
 
 /// A command's cgroup, if this host allows one, and the record by which the next start finds it.
-pub(super) struct CommandCgroup {
-    pub(super) cgroup: Option<Cgroup>,
-    pub(super) record: Option<CommandRecordFile>,
+/// Keep this value for as long as the command runs.
+pub struct CommandCgroup {
+    /// The cgroup in which to start the command.
+    pub cgroup: Option<Cgroup>,
+    _record: Option<CommandRecordFile>,
     /// Notes for the user about what has failed.
-    pub(super) remarks: Vec<String>,
+    pub remarks: Vec<String>,
 }
 
 impl CommandCgroup {
-    pub(super) fn prepare(site: &Site) -> Self {
+    /// Creates and records the cgroup.
+    pub fn prepare(site: &Site) -> Self {
         let mut remarks = Vec::new();
         let root = Cgroup::root().unwrap_or_else(|why| {
             remarks.push(format!("the command gets no cgroup: cannot read {why}"));
@@ -41,7 +49,7 @@ impl CommandCgroup {
         });
         Self {
             cgroup,
-            record,
+            _record: record,
             remarks,
         }
     }
@@ -77,11 +85,13 @@ fn can_move(parent: &Cgroup, child: &Cgroup) -> bool {
 #[cfg(test)]
 mod tests {
     use super::{Cgroup, can_move};
-    use std::fs::{create_dir_all, remove_dir_all, remove_file, write};
+    use crate::test_dir::TestDir;
+    use std::fs::{create_dir_all, remove_file, write};
 
     #[test]
     fn command_moves_only_to_a_domain_below_a_writable_parent() {
-        let top = std::env::temp_dir().join(format!("qctl-can-move-{}", std::process::id()));
+        let directory = TestDir::new("can-move");
+        let top = directory.path().to_owned();
         let (parent, child) = (Cgroup::at(top.clone()), Cgroup::at(top.join("child")));
         let (procs, kind) = (top.join("cgroup.procs"), top.join("child/cgroup.type"));
         create_dir_all(child.directory()).unwrap();
@@ -92,6 +102,5 @@ mod tests {
         assert!(can_move(&parent, &child));
         remove_file(&procs).unwrap();
         assert!(!can_move(&parent, &child));
-        remove_dir_all(&top).unwrap();
     }
 }

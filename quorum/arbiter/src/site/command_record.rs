@@ -6,12 +6,12 @@
 //!   this lock, so it is free exactly when that `qctl` is gone.
 //! * Only the holder of the lock kills, and only in the recorded cgroup of the recorded boot.
 
-use super::site::Site;
-use quorum_arbiter::host::boot_id;
-use quorum_arbiter::keeper::Cgroup;
+use super::Site;
+use crate::host::boot_id;
+use crate::keeper::Cgroup;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
@@ -63,11 +63,10 @@ impl CommandRecordFile {
             cgroup: cgroup.directory().to_owned(),
             cgroup_id: fs::metadata(cgroup.directory())?.ino(),
         };
-        let (path, mut file) = site.create_record(KIND)?;
-        file.write_all(&serde_json::to_vec(&record)?)?;
+        let (path, _locked) = site.create_record(KIND, &record)?;
         Ok(Self {
             path,
-            _locked: file,
+            _locked,
             record,
         })
     }

@@ -1,12 +1,12 @@
 //! The record of a mount, in the runtime directory. It outlives a process that is killed, so that
-//! the next start can clean up ([`super::leftovers`]).
+//! the next start can clean up ([`crate::site::Leftovers`]).
 //!
 //! Invariant: the process that has made the mount keeps the record locked. Unlike the locks of the
 //! nexuses, this lock is not passed on to the command, so it is free exactly when `qctl` is gone.
 
-use crate::arbitrate::site::Site;
+use crate::host::boot_id;
+use crate::site::Site;
 use nix::sys::statvfs::{FsFlags, fstatvfs};
-use quorum_arbiter::host::boot_id;
 use quorum_host::btrfs;
 use quorum_host::mount_calls::{mount_id, unique_mount_id};
 use quorum_host::mounts::{self, Table};
@@ -14,7 +14,7 @@ use quorum_host::pinned::Pinned;
 use quorum_host::stack::Block;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -24,15 +24,15 @@ const KIND: &str = "mount";
 
 /// The contents of a record.
 #[derive(Serialize, Deserialize, Debug)]
-pub(super) struct Record {
-    pub(super) pid: u32,
+pub(crate) struct Record {
+    pub(crate) pid: u32,
     boot: String,
-    pub(super) wwid: String,
-    pub(super) nexuses: Vec<String>,
+    pub(crate) wwid: String,
+    pub(crate) nexuses: Vec<String>,
     /// The block device, without links.
-    pub(super) source: PathBuf,
+    pub(crate) source: PathBuf,
     /// The mount point, without links.
-    pub(super) at: PathBuf,
+    pub(crate) at: PathBuf,
     mount: MountId,
 }
 
@@ -47,7 +47,7 @@ struct MountId {
 
 /// Where a recorded mount is now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Position {
+pub(crate) enum Position {
     /// No other mount hides it.
     OnTop,
     /// Its directory leads to another mount.
@@ -89,19 +89,19 @@ impl MountId {
 
 impl Record {
     /// Returns the valid records of a disk, with their files.
-    pub(super) fn all_of(site: &Site) -> Vec<(PathBuf, Self)> {
+    pub(crate) fn all_of(site: &Site) -> Vec<(PathBuf, Self)> {
         let mut records = site.records::<Self>(KIND);
         records.retain(|(_, record)| record.wwid == site.wwid);
         records
     }
 
     /// Returns whether the record's IDs have a meaning in this boot.
-    pub(super) fn is_of_this_boot(&self) -> bool {
+    pub(crate) fn is_of_this_boot(&self) -> bool {
         boot_id().is_ok_and(|boot| boot == self.boot)
     }
 
     /// Returns whether the mount point still leads to the recorded mount.
-    pub(super) fn is_mounted(&self) -> io::Result<bool> {
+    pub(crate) fn is_mounted(&self) -> io::Result<bool> {
         if !Table::own()?
             .at(&self.at)
             .is_some_and(|it| self.matches(it))
@@ -118,14 +118,14 @@ impl Record {
     }
 
     /// Returns whether a line of a mount table may be the recorded mount.
-    pub(super) fn matches(&self, mount: &mounts::Mount) -> bool {
+    pub(crate) fn matches(&self, mount: &mounts::Mount) -> bool {
         mount.id == self.mount.id && self.mount.is_device_of(mount)
     }
 }
 
 /// This process's record. Dropping it leaves the file to the next start.
 #[derive(Debug)]
-pub(super) struct RecordFile {
+pub(crate) struct RecordFile {
     path: PathBuf,
     _locked: File,
     record: Record,
@@ -133,7 +133,7 @@ pub(super) struct RecordFile {
 
 impl RecordFile {
     /// Records this process's mount of `source`, whose place is `at`.
-    pub(super) fn create(
+    pub(crate) fn create(
         site: &Site,
         source: &Path,
         at: &Path,
@@ -152,27 +152,26 @@ impl RecordFile {
                 device: fs::metadata(source)?.rdev(),
             },
         };
-        let (path, mut file) = site.create_record(KIND)?;
-        file.write_all(&serde_json::to_vec(&record)?)?;
+        let (path, _locked) = site.create_record(KIND, &record)?;
         Ok(Self {
             path,
-            _locked: file,
+            _locked,
             record,
         })
     }
 
     /// Finds this process's mount of `source`.
-    pub(super) fn find<'a>(&self, table: &'a Table, source: &Path) -> Option<&'a mounts::Mount> {
+    pub(crate) fn find<'a>(&self, table: &'a Table, source: &Path) -> Option<&'a mounts::Mount> {
         self.record.mount.find(table, source)
     }
 
     /// Returns where `table` has this process's mount of `source`.
-    pub(super) fn position(&self, table: &Table, source: &Path) -> Position {
+    pub(crate) fn position(&self, table: &Table, source: &Path) -> Position {
         self.record.mount.position(table, source)
     }
 
     /// Removes the record of a mount that is gone.
-    pub(super) fn remove(self) {
+    pub(crate) fn remove(self) {
         let _the_next_start_tries_again = fs::remove_file(&self.path);
     }
 }

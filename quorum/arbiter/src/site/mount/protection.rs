@@ -3,9 +3,7 @@
 //! A reservation refuses only the writes to its own disk. On any other device, the late writes of a
 //! host that has lost the disk overwrite what the next owner has synced.
 
-use crate::arbitrate::site::Site;
-use crate::arbitrate::{Args, tools};
-use crate::common::exit::{Exit, Failure};
+use crate::site::{Site, tools};
 use quorum_host::btrfs::read_membership;
 use quorum_host::process::children::TOOL_TIMEOUT;
 use quorum_host::stack::Block;
@@ -14,35 +12,6 @@ use std::path::Path;
 
 /// The targets of device mapper that keep no state, so that a waiting host may have them active.
 const PLAIN_TARGETS: [&str; 3] = ["linear", "striped", "crypt"];
-
-/// Refuses the start, unless the device is protected or the operator has accepted the risk. A
-/// device that does not exist yet is checked before it is mounted.
-pub(in crate::arbitrate) fn refuse_unprotected(args: &Args, site: &Site) -> Result<(), Failure> {
-    let Some(device) = args.mount.as_ref().map(super::Mount::source) else {
-        return Ok(());
-    };
-    if lies_on_disk(device, site) {
-        return Ok(());
-    }
-    let (name, disk) = (device.display(), &args.disk);
-    match (args.freeze_for, device.exists()) {
-        (Some(_), exists) => Err(Failure::new(
-            if exists { Exit::Usage } else { Exit::NoSuch },
-            format!(
-                "--freeze-for cannot be used with --mount of {name}, which is not part of {disk}: \
-                 the kernel would keep writing to it after another node has taken over"
-            ),
-            "mount the arbitrated disk or one of its partitions, or omit --freeze-for",
-        )),
-        (None, true) if !args.accept_unfenced_mount => Err(Failure::new(
-            Exit::Unsafe,
-            format!("not started: {}", unprotected(device)),
-            "arbitrate over the disk that has the file system, by its name in /dev; or accept \
-             the loss of synced data with --accept-unfenced-mount",
-        )),
-        (None, _) => Ok(()),
-    }
-}
 
 /// Checks that the whole file system is on the disk. Reads the device, and may therefore block.
 pub(super) fn check(device: &Path, site: &Site) -> Result<(), String> {
@@ -64,12 +33,13 @@ pub(super) fn check(device: &Path, site: &Site) -> Result<(), String> {
 }
 
 /// Returns whether `device` is the disk, or a partition or volume that lies wholly on it.
-pub(in crate::arbitrate) fn lies_on_disk(device: &Path, site: &Site) -> bool {
+pub fn lies_on_disk(device: &Path, site: &Site) -> bool {
     let block = Block::named(&device.to_string_lossy());
     block.is_some_and(|block| block.lies_within(&site.block_devices()))
 }
 
-fn unprotected(device: &Path) -> String {
+/// Explains why a file system on `device` is not protected.
+pub fn unprotected(device: &Path) -> String {
     format!(
         "the file system on {} is not wholly on the arbitrated disk, so the reservation would not \
          keep a node that has lost the disk from overwriting it",
@@ -79,7 +49,7 @@ fn unprotected(device: &Path) -> String {
 
 /// Lets plain volumes be active on the disk, if `device` is a volume. Their mounts still count as
 /// uses. RAID, thin pools and caches stay refused, because they keep metadata in memory.
-pub(in crate::arbitrate) fn admit_plain_volumes(disk: &mut Disk, device: &Path) {
+pub fn admit_plain_volumes(disk: &mut Disk, device: &Path) {
     if Block::named(&device.to_string_lossy()).is_some_and(|block| block.is_volume()) {
         disk.usages.retain(
             |usage| !matches!(&usage.kind, UsageKind::HeldBy { holder, .. } if is_plain(holder)),

@@ -1,10 +1,10 @@
 //! Fails multipath's queue when this host loses the disk. Its writes would otherwise wait for a
 //! path, and could arrive at a moment when no reservation refuses them.
 
-use super::site::Site;
+use super::Site;
 use super::tools;
-use quorum_arbiter::arbiter::host_file_name;
-use quorum_arbiter::setup::DeviceStack;
+use crate::arbiter::host_file_name;
+use crate::setup::DeviceStack;
 use quorum_host::multipath::UnqueuedMaps;
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const CHECKS: u32 = 10;
 
 /// Makes writes to the disk fail while it has no path. Blocks while multipathd is busy.
-pub(super) fn disable(site: &Site) -> Result<(), String> {
+pub fn disable(site: &Site) -> Result<(), String> {
     maps(site).set(site.block_devices(), &tools::run)
 }
 
 /// Restores the configured queueing, unless this host still has writes for the disk.
-pub(super) fn restore(site: &Site) -> Result<(), String> {
+pub fn restore(site: &Site) -> Result<(), String> {
     let maps = maps(site);
     if maps.list().is_empty() {
         return Ok(());
