@@ -17,6 +17,8 @@ pub mod log;
 pub mod lun;
 pub mod process;
 pub mod rehearsal;
+#[cfg(feature = "cluster")]
+pub mod retime;
 pub mod setup;
 #[cfg(feature = "cluster")]
 pub mod site;

@@ -4,8 +4,8 @@
 //!
 //! Without a service manager, all calls are no-ops. Failures to notify are ignored.
 
+use quorum_arbiter::process::threads::ticking;
 use sd_notify::NotifyState;
-use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
 /// The service manager, if there is one.
@@ -41,15 +41,7 @@ impl ServiceManager {
         if self.watchdog.is_none() {
             return work();
         }
-        std::thread::scope(|scope| {
-            let (_working, done) = channel::<()>();
-            scope.spawn(move || {
-                while done.recv_timeout(self.ping_interval()) == Err(RecvTimeoutError::Timeout) {
-                    self.ping_watchdog();
-                }
-            });
-            work()
-        })
+        ticking(self.ping_interval(), || self.ping_watchdog(), work)
     }
 
     /// Pings the watchdog.

@@ -3,8 +3,9 @@
 //! `std::thread::spawn` and `Scope::spawn` panic instead, which aborts a service or a monitor.
 
 use std::io;
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::{Builder, JoinHandle, scope};
+use std::time::Duration;
 
 /// Starts a thread.
 ///
@@ -27,6 +28,22 @@ pub fn run_and_wait<T: Send>(name: &str, work: impl FnOnce() -> T + Send) -> io:
         let thread = Builder::new().name(name.into()).spawn_scoped(scope, work)?;
         let result = thread.join();
         Ok(result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    })
+}
+
+/// Runs `work`, while another thread calls `tick` after each `interval`.
+///
+/// # Panics
+/// Panics if the system denies that thread.
+pub fn ticking<T>(interval: Duration, tick: impl Fn() + Send, work: impl FnOnce() -> T) -> T {
+    scope(|scope| {
+        let (_is_working, done) = sync_channel::<()>(0);
+        scope.spawn(move || {
+            while done.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+                tick();
+            }
+        });
+        work()
     })
 }
 

@@ -2,7 +2,7 @@
 //!
 //! * [`survey`]: reads the log and the disk, and turns the arguments into a goal.
 //! * [`evidence`]: refuses arguments that the log and the disk do not support.
-//! * [`stage`]: runs one arbiter, and claims the log.
+//! * [`stage`]: starts one arbiter, which [`quorum_arbiter::retime`] drives.
 //! * [`moving`]: `qctl log move`, which wins the disk in the same way.
 //! * [`report`]: the plan and the result, as text and JSON.
 
@@ -50,7 +50,8 @@ pub(crate) fn run(args: &Args, context: &mut Context) -> Result<Exit, Failure> {
     }
     signals.set_undo(|| "the log has either its old or its new times".to_owned());
     let relabel = |log: &LogAccess, retime: &Retime, ownership: &Ownership, _: &Context| {
-        stage::relabel(&subject, log, retime, ownership)
+        quorum_arbiter::retime::relabel(|| log.storage_for_owner(ownership), retime, ownership)
+            .or_else(|error| stage::after_log_error(&subject, &error))
     };
     report.epoch = run_stages(&args.taking, &subject, retime, survey, &relabel, context)?;
     signals.clear_undo();

@@ -1,7 +1,7 @@
 //! Wins the disk of a log for `qctl log move`.
 
 use super::report::describe_stage;
-use super::stage::{Work, after_log_error, check_label};
+use super::stage::after_log_error;
 use super::survey::Subject;
 use super::{evidence, refusal, run_stages};
 use crate::arbitrate::quorum_log::LogAccess;
@@ -11,6 +11,7 @@ use crate::log::moving::{Args, Move};
 use qlog::{Claim, Fencing, Owner};
 use quorum_arbiter::arbiter::Ownership;
 use quorum_arbiter::log::repeat_while_transient;
+use quorum_arbiter::retime::{Work, check_label};
 use quorum_protocol::arbitration::retime::Retime;
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
-//! Runs one stage of a change of times, or of a move: an arbiter that contends once.
+//! Starts the arbiter for one stage of a change of times or of a move, and words its failures.
 
-use super::survey::{Subject, times_in};
+use super::survey::Subject;
 use crate::arbitrate::outcome::refusal_error;
-use crate::arbitrate::quorum_log::{LogAccess, OwnedLog, unusable_log_error};
+use crate::arbitrate::quorum_log::{LogAccess, unusable_log_error};
 use crate::arbitrate::session::failure_from_start_error;
 use crate::arbitrate::setup;
 use crate::common::Context;
@@ -11,35 +11,26 @@ use crate::common::output::print_warning;
 use crate::common::words::quoted;
 use crate::disk::{exclusion, opening};
 use crate::log::taking::Taking;
-use qlog::Cluster;
 use quorum_arbiter::arbiter::{
-    Arbiter, ArbiterEvent, ContendOptions, LockError, Ownership, Scheduling, StartError, now,
+    Arbiter, ContendOptions, LockError, Ownership, Scheduling, StartError, now,
 };
 use quorum_arbiter::disk::exclusion::{Exclusion, PendingProof};
-use quorum_arbiter::log::{ExpectedCluster, LogError, claim_opened};
+use quorum_arbiter::log::LogError;
+use quorum_arbiter::retime::{Work, run_stage};
 use quorum_arbiter::setup::{
     ExpectedDisk, Guards, OPEN_TIMEOUT, SessionLocks, SetupError, SharedContent, directories,
     settings,
 };
-use quorum_protocol::arbitration::retime::{Action, Retime, Stage};
+use quorum_protocol::arbitration::retime::{Retime, Stage};
 use quorum_protocol::arbitration::{Config, Mode, Policy, Refused, StopMarks, Stopped};
 use scsi::disk::Options;
 use scsi::reservation::Verb;
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
 /// How long the threads of the previous stage may keep this host's lock.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// What a stage has done as the owner of the disk.
-pub(super) enum Work {
-    /// Nothing, because the log has another label. The next survey plans for that one.
-    Skipped,
-    Claimed(Box<OwnedLog>),
-    Moved,
-}
 
 /// The function that does the work of a stage.
 pub(super) type Worker<'a> =
@@ -80,19 +71,14 @@ pub(super) fn run(
             Err(error) => return Err(failure_from_start_error(&error)),
         }
     };
-    let (is_running, stopped) = channel::<()>();
-    let (arbiter, interval) = (&contender.arbiter, stage.times.self_stop / 4);
-    let claimed = std::thread::scope(|scope| {
-        // The arbiter must go on defending the disk while this thread reads the log.
-        scope.spawn(move || {
-            while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-                arbiter.feed();
-            }
-        });
-        let claimed = contender.follow(retime, work, context);
-        drop(is_running);
-        claimed
-    });
+    let work = |it: &Retime, ownership: &Ownership| work(&contender.log, it, ownership, context);
+    let claimed = run_stage(
+        &contender.arbiter,
+        &stage.times,
+        retime,
+        work,
+        print_warning,
+    );
     if contender.exclusion.get() == Some(&Exclusion::Disproven) {
         return Err(exclusion::refusal(&subject.disk.name));
     }
@@ -181,84 +167,6 @@ fn start(
         log,
         exclusion: proof,
     }))
-}
-
-impl Contender {
-    /// Carries out the stage's actions until the arbiter has stopped.
-    fn follow(
-        &self,
-        retime: &mut Retime,
-        work: Worker<'_>,
-        context: &Context,
-    ) -> Result<(), Failure> {
-        let mut result = Ok(());
-        for notice in self.arbiter.notices() {
-            let ArbiterEvent::Arbitration(event) = &notice.what else {
-                continue;
-            };
-            let (mut action, mut log) = (retime.on_event(event), None);
-            let Some(ownership) = self.arbiter.ownership() else {
-                continue;
-            };
-            while let Some(next) = action.take() {
-                match next {
-                    Action::Claim => {
-                        let done = work(&self.log, retime, &ownership, context);
-                        let is_done = matches!(done, Ok(Work::Claimed(_) | Work::Moved));
-                        match done {
-                            Ok(Work::Claimed(claimed)) => log = Some(*claimed),
-                            Ok(Work::Moved | Work::Skipped) => {}
-                            Err(failure) => result = Err(failure),
-                        }
-                        action = Some(retime.after_claim(is_done));
-                    }
-                    Action::Park => {
-                        if let Some(Err(error)) = log.as_ref().map(OwnedLog::park) {
-                            print_warning(&format!("the next owner may have to wait: {error}"));
-                        }
-                        self.arbiter.park();
-                    }
-                    Action::Keep => self.arbiter.park(),
-                    Action::Release => self.arbiter.release(),
-                }
-            }
-        }
-        result
-    }
-}
-
-/// Claims the next epoch with the new label.
-pub(super) fn relabel(
-    subject: &Subject,
-    log: &LogAccess,
-    retime: &Retime,
-    ownership: &Ownership,
-) -> Result<Work, Failure> {
-    let goal = retime.goal();
-    let open = || {
-        let mut found = qlog::open(log.storage_for_owner(ownership)?, &mut ())?;
-        check_label(retime, found.cluster())?;
-        let label = Cluster {
-            name: subject.name.clone(),
-            times: goal.times.to_bytes(),
-        };
-        qlog::maintenance::relabel(&mut found, label);
-        Ok((found, ()))
-    };
-    let expected = ExpectedCluster::from(goal.name.as_str());
-    match claim_opened(open, ownership, expected, u32::from(goal.node.0)) {
-        Ok(claimed) => Ok(Work::Claimed(Box::new(claimed.log))),
-        Err(error) => after_log_error(subject, &error),
-    }
-}
-
-/// Refuses a log whose leaders the stage has not waited for.
-pub(super) fn check_label(retime: &Retime, label: &Cluster) -> Result<(), LogError> {
-    ExpectedCluster::from(retime.goal().name.as_str()).check(label)?;
-    if !retime.may_claim(times_in(label)) {
-        return Err(LogError::OtherTimes);
-    }
-    Ok(())
 }
 
 pub(super) fn after_log_error(subject: &Subject, error: &LogError) -> Result<Work, Failure> {

@@ -16,6 +16,7 @@ use crate::log::taking::Taking;
 use crate::log::{failure, location, retime, unit};
 use qlog::{Cluster, Epoch, Inactive, OpenError, Root};
 use quorum_arbiter::disk::classify::Contents;
+use quorum_arbiter::retime::times_in;
 use quorum_arbiter::setup::{OPEN_TIMEOUT, SetupError, unique_name};
 use quorum_protocol::arbitration::retime::{Goal, Guards, Survey};
 use quorum_protocol::arbitration::{KeyParts, Mode, NodeNumber, Refused};
@@ -176,11 +177,6 @@ impl Subject {
             next,
         ))
     }
-}
-
-/// Returns the times of a label that admits a single tag.
-pub(super) fn times_in(label: &Cluster) -> Option<Times> {
-    from_label(&label.times).filter(|_| !label.name.is_empty())
 }
 
 /// Reads the newest superblock, why the log accepts no owner, and the nodes of the recent terms.
