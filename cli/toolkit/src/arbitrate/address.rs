@@ -15,14 +15,14 @@ use crate::common::exit::{Exit, Failure};
 use quorum_arbiter::arbiter::{Ownership, make_thread_urgent, now};
 use quorum_arbiter::host::runtime_dir;
 use quorum_arbiter::keeper::guard::{Cover, Guard};
-use quorum_arbiter::process::threads;
+use quorum_arbiter::process::threads::{self, lock};
 use quorum_host::address::marker::{self, Marker};
 use quorum_host::address::{Floating, Network, Record, Settings};
 use quorum_host::{Outcome, Trouble};
 use quorum_protocol::Instant;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The options for the address.
@@ -219,8 +219,4 @@ impl Record for TermRecord {
         let is_marked = marker::path_of(&self.directory, address).exists();
         is_marked.then(|| "another qctl arbitrate".to_owned())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -7,10 +7,10 @@ use qlog::{Lsn, Storage};
 use quorum_arbiter::arbiter::{Ownership, now};
 use quorum_arbiter::log::confirm_owner;
 use quorum_arbiter::lun::Lun;
-use quorum_arbiter::process::threads;
+use quorum_arbiter::process::threads::{self, lock};
 use quorum_protocol::log_writer::{LogKind, LogWriter, Outcome};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// Longer pauses wait for a round instead, so that the disk is closed as soon as the term ends.
@@ -34,7 +34,7 @@ pub(super) struct LogVerifier {
 impl LogVerifier {
     /// Waits until no thread has a log open, and keeps it so. An open file would fail an unmount.
     pub(super) fn pause(&self) -> MutexGuard<'_, ()> {
-        self.step.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.step)
     }
 
     pub(super) fn start(

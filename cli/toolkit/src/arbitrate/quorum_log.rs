@@ -59,8 +59,9 @@ impl FromStr for LogLocation {
 }
 
 /// Access to the quorum log, both before and after this node claims it for writing.
+#[derive(Clone)]
 pub(super) struct LogAccess {
-    backing: LogBackingStore,
+    backing: Backing,
     cluster: String,
     times: Times,
     node: u8,
@@ -69,7 +70,7 @@ pub(super) struct LogAccess {
 }
 
 #[derive(Clone)]
-enum LogBackingStore {
+enum Backing {
     Lun(Lun),
     /// A file or a block device, and the arbitrated disk's cache if the kernel never flushes it.
     Path(PathBuf, Option<DiskCache>),
@@ -98,7 +99,7 @@ impl LogAccess {
         times: Times,
     ) -> Result<Self, Failure> {
         let backing = match location {
-            LogLocation::Path(path) => LogBackingStore::Path(path.clone(), unflushed_cache(disk)),
+            LogLocation::Path(path) => Backing::Path(path.clone(), unflushed_cache(disk)),
             LogLocation::Disk => {
                 let lun = Lun::on_disk(disk, times.command_bound).map_err(|error| {
                     let message = format!("--log disk: {error}");
@@ -110,7 +111,7 @@ impl LogAccess {
                     let next = format!("qctl disk show {}", quoted(&disk.name));
                     Failure::new(Exit::Transport, message, next)
                 })?;
-                LogBackingStore::Lun(lun)
+                Backing::Lun(lun)
             }
         };
         Ok(Self {
@@ -129,8 +130,8 @@ impl LogAccess {
     pub(super) fn validate(&self, contender: &Contender<'_>) -> Result<(), Failure> {
         let (location, disk) = (contender.log, contender.disk);
         let root = match &self.backing {
-            LogBackingStore::Lun(lun) => qlog::peek(&lun.reader()),
-            LogBackingStore::Path(path, _) => match FileStorage::open(path) {
+            Backing::Lun(lun) => qlog::peek(&lun.reader()),
+            Backing::Path(path, _) => match FileStorage::open(path) {
                 Ok(storage) => qlog::peek(&storage),
                 Err(error) => {
                     return Err(unusable_log_error(
@@ -164,23 +165,27 @@ impl LogAccess {
     /// Returns the log's unit, if the log is on the arbitrated disk itself.
     pub(super) const fn lun(&self) -> Option<&Lun> {
         match &self.backing {
-            LogBackingStore::Lun(lun) => Some(lun),
-            LogBackingStore::Path(..) => None,
+            Backing::Lun(lun) => Some(lun),
+            Backing::Path(..) => None,
         }
     }
 
     /// Returns the storage through which the owner of the disk writes the log.
     pub(super) fn storage_for_owner(&self, ownership: &Ownership) -> io::Result<Arc<dyn Storage>> {
-        self.backing.storage_for_owner(ownership)
+        Ok(match &self.backing {
+            Backing::Lun(lun) => Arc::new(lun.owned_by(ownership.clone())),
+            Backing::Path(path, None) => Arc::new(FileStorage::open_for_writing(path)?),
+            Backing::Path(path, Some(cache)) => {
+                Arc::new(cache.below(FileStorage::open_for_writing(path)?))
+            }
+        })
     }
 
     /// Returns a reader with which the arbiter polls for the hand-over mark.
     pub(super) fn reader(&self) -> Box<dyn QuorumLog> {
         match &self.backing {
-            LogBackingStore::Lun(lun) => Box::new(lun.reader()),
-            LogBackingStore::Path(path, _) => {
-                Box::new(PathReader(path.clone(), NodeNumber(self.node)))
-            }
+            Backing::Lun(lun) => Box::new(lun.reader()),
+            Backing::Path(path, _) => Box::new(PathReader(path.clone(), NodeNumber(self.node))),
         }
     }
 
@@ -193,20 +198,18 @@ impl LogAccess {
         on_finding: impl Fn(Finding) + Send + 'static,
         on_done: impl FnOnce(Result<Claim, LogError>) + Send + 'static,
     ) {
-        let (backing, cluster) = (self.backing.clone(), self.cluster.clone());
-        let (times, node) = (self.times, self.node);
-        let (verifier, lun) = (self.verifier.clone(), self.lun().cloned());
+        let this = self.clone();
         self.thread.run(move || {
-            let storage = || backing.storage_for_owner(&ownership);
+            let storage = || this.storage_for_owner(&ownership);
             let wanted = ExpectedCluster {
-                name: &cluster,
-                times: Some(&times),
+                name: &this.cluster,
+                times: Some(&this.times),
             };
             let claimed = claim_on_host(
                 storage,
                 &ownership,
                 wanted,
-                u32::from(node),
+                u32::from(this.node),
                 &[],
                 &epochs,
                 ReplayCounter::default,
@@ -220,6 +223,7 @@ impl LogAccess {
                     notes: notes.iter().map(ToString::to_string).collect(),
                     warning,
                 };
+                let (verifier, lun) = (&this.verifier, this.lun().cloned());
                 let started =
                     verifier.start(&claim.log, replay.checkpoint, ownership, lun, on_finding);
                 if let Err(why) = started {
@@ -242,18 +246,6 @@ impl LogAccess {
         let lun = self.lun().cloned();
         let write = move || on_done(write_mark(&log, &ownership, lun.as_ref(), end, successor));
         self.thread.run(write);
-    }
-}
-
-impl LogBackingStore {
-    fn storage_for_owner(&self, ownership: &Ownership) -> io::Result<Arc<dyn Storage>> {
-        Ok(match self {
-            Self::Lun(lun) => Arc::new(lun.owned_by(ownership.clone())),
-            Self::Path(path, None) => Arc::new(FileStorage::open_for_writing(path)?),
-            Self::Path(path, Some(cache)) => {
-                Arc::new(cache.below(FileStorage::open_for_writing(path)?))
-            }
-        })
     }
 }
 

@@ -7,8 +7,9 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use quorum_arbiter::keeper::default_sigchld;
+use quorum_arbiter::process::threads::lock;
 use std::os::fd::AsFd;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 /// The signal that announces that another node has parked the disk.
 pub(super) const PARKED_SIGNAL: Signal = Signal::SIGUSR1;
@@ -55,8 +56,6 @@ impl Signals {
 
     /// Returns whether a stop was requested. No thread consumes a signal while the guard exists.
     pub(super) fn must_stop(&self) -> MutexGuard<'_, bool> {
-        self.must_stop
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.must_stop)
     }
 }

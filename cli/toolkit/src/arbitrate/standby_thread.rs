@@ -5,7 +5,8 @@ use std::thread;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// A handle to the thread, which exits when the handle is dropped.
+/// A handle to the thread, which exits when the last handle is dropped.
+#[derive(Clone)]
 pub(super) struct StandbyThread(SyncSender<Job>);
 
 impl StandbyThread {

@@ -9,6 +9,7 @@
 
 use super::term_facts::TermFacts;
 use crate::host::now;
+use crate::process::threads::lock;
 use quorum_protocol::Instant;
 use quorum_protocol::arbitration::{TermState, WriteAccess};
 use quorum_protocol::tenancy::DiskAccessRight;
@@ -109,20 +110,12 @@ impl Ownership {
     }
 
     pub(crate) fn facts(&self) -> TermFacts {
-        *self
-            .shared
-            .facts
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.shared.facts)
     }
 
     /// Keeps the facts that a claim of the log has recorded.
     pub(crate) fn set_facts(&self, facts: TermFacts) {
-        *self
-            .shared
-            .facts
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = facts;
+        *lock(&self.shared.facts) = facts;
     }
 
     /// Checks that the caller may still act as the owner. Call this immediately before every
@@ -291,10 +284,7 @@ impl Ownership {
     /// Locks the state, ignoring lock poisoning. No code panics while holding this lock, and a
     /// panic would leave the state consistent anyway.
     fn lock(&self) -> MutexGuard<'_, TermState> {
-        self.shared
-            .state
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.shared.state)
     }
 }
 

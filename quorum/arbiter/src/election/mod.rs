@@ -57,12 +57,13 @@ pub use reading::{LeaderInfo, Reading};
 pub use scsi::Access;
 pub use timing::Timing;
 
+use crate::process::threads::lock;
 use campaign::Campaign;
 use candidate::Candidate;
 use follower::{Follower, Wanted};
 use std::fmt;
+use std::sync::Arc;
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// One node's part in an election whose leader keeps the state `S`.
 ///
@@ -277,8 +278,4 @@ impl<S> fmt::Debug for Election<S> {
             .field(&self.candidate.options)
             .finish()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

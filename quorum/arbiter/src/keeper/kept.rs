@@ -9,8 +9,8 @@ use super::keep::DeadlineAction;
 use super::message::{KeeperOrder, Report, nanoseconds};
 use super::template::fork_keeper;
 use crate::arbiter::Ownership;
-use crate::process::threads;
 use crate::process::threads::ReservedThread;
+use crate::process::threads::{self, lock};
 use nix::unistd::Pid;
 use quorum_host::process::pre_exec::pass_descriptors;
 use quorum_host::process::spawned::{SpawnedChild, kill_orphans, wait_for_exit};
@@ -22,7 +22,7 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Write timeout, so that a stopped or overloaded keeper cannot block the sender.
@@ -361,10 +361,6 @@ pub(super) fn send(mut channel: &UnixStream, order: KeeperOrder) {
     // Errors are safe to ignore: the keeper process still enforces the last deadline that it
     // received.
     let _ignored = channel.write(order.line().as_bytes());
-}
-
-fn lock(keeper: &Mutex<SpawnedChild>) -> MutexGuard<'_, SpawnedChild> {
-    keeper.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn listen_for_reports(

@@ -49,6 +49,7 @@ pub(crate) use paths::LunPaths;
 pub use storage::{LunReader, LunStorage};
 
 use crate::arbiter::Ownership;
+use crate::process::threads::lock;
 use failure::{Cause, Failure};
 use pace::TransferSizer;
 use quorum_protocol::arbitration::PathId;
@@ -60,7 +61,7 @@ use scsi::wire::cdb::{Access, BlockRange, Cdb, Command};
 use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use storage::AccessRight;
 
@@ -130,10 +131,6 @@ impl Shared {
     fn transfer_bytes_min(&self) -> usize {
         (self.block_bytes as usize).max(TRANSFER_BYTES_MIN)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl std::fmt::Debug for Lun {

@@ -4,6 +4,7 @@
 
 use std::io;
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle, scope};
 use std::time::Duration;
 
@@ -63,6 +64,11 @@ pub fn map_concurrently<I: Sync, T: Send>(items: &[I], work: impl Fn(&I) -> T + 
         });
         results.collect()
     })
+}
+
+/// Locks `mutex`, also after a panic of its last holder.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 type Job = Box<dyn FnOnce() + Send>;

@@ -11,11 +11,8 @@ use std::sync::LazyLock;
 /// The name of the command's cgroup. It includes a time, because a cgroup can outlive its process,
 /// and a later process with the same ID must not share what the old record names.
 static CGROUP_NAME: LazyLock<String> = LazyLock::new(|| {
-    format!(
-        "qctl-command-{}-{}",
-        Pid::this(),
-        now().elapsed_since_zero().as_nanos()
-    )
+    let since_boot = now().elapsed_since_zero();
+    format!("qctl-command-{}-{}", Pid::this(), since_boot.as_nanos())
 });
 
 /// A command's cgroup, if this host allows one, and the record by which the next start finds it.

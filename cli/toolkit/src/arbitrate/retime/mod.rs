@@ -85,13 +85,9 @@ fn run_stages(
             &mut warned,
             context,
         )
-        .map_err(|failure| {
-            let is_unknown = failure.outcome == Outcome::Unknown;
-            failure.outcome(if is_unknown {
-                Outcome::Unknown
-            } else {
-                outcome
-            })
+        .map_err(|failure| match failure.outcome == Outcome::Unknown {
+            true => failure,
+            false => failure.outcome(outcome),
         })?;
         outcome = Outcome::Done;
         let found = subject.survey_again(retime.goal().mode, context);

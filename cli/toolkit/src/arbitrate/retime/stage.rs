@@ -36,12 +36,8 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) type Worker<'a> =
     &'a dyn Fn(&LogAccess, &Retime, &Ownership, &Context) -> Result<Work, Failure>;
 
-/// A running arbiter and its log.
-struct Contender {
-    arbiter: Arbiter,
-    log: LogAccess,
-    exclusion: PendingProof,
-}
+/// A running arbiter, its log, and whether its disk enforces a SCSI-2 reservation.
+type Contender = (Arbiter, LogAccess, PendingProof);
 
 /// Runs a stage to its end. After `Ok`, only a new survey shows what it has achieved. `warned` has
 /// the warnings that earlier stages have printed.
@@ -63,7 +59,7 @@ pub(super) fn run(
         ..Policy::default()
     };
     let give_up_at = now() + LOCK_TIMEOUT;
-    let contender = loop {
+    let (arbiter, log, proof) = loop {
         match start(args, subject, &config, &stage, warned, context)? {
             Ok(contender) => break contender,
             Err(StartError::Lock(LockError::Taken { pid, .. }))
@@ -71,18 +67,12 @@ pub(super) fn run(
             Err(error) => return Err(failure_from_start_error(&error)),
         }
     };
-    let work = |it: &Retime, ownership: &Ownership| work(&contender.log, it, ownership, context);
-    let claimed = run_stage(
-        &contender.arbiter,
-        &stage.times,
-        retime,
-        work,
-        print_warning,
-    );
-    if contender.exclusion.get() == Some(&Exclusion::Disproven) {
+    let work = |it: &Retime, ownership: &Ownership| work(&log, it, ownership, context);
+    let claimed = run_stage(&arbiter, &stage.times, retime, work, print_warning);
+    if proof.get() == Some(&Exclusion::Disproven) {
         return Err(exclusion::refusal(&subject.disk.name));
     }
-    let stopped = contender.arbiter.join();
+    let stopped = arbiter.join();
     claimed?;
     verdict(stopped, &subject.disk.name)
 }
@@ -162,11 +152,7 @@ fn start(
         stop_marks: StopMarks::Honoured,
     };
     let arbiter = ready.contend(log.lun(), Some(log.reader()), settings, options);
-    Ok(arbiter.map(|arbiter| Contender {
-        arbiter,
-        log,
-        exclusion: proof,
-    }))
+    Ok(arbiter.map(|arbiter| (arbiter, log, proof)))
 }
 
 pub(super) fn after_log_error(subject: &Subject, error: &LogError) -> Result<Work, Failure> {

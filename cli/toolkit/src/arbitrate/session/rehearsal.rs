@@ -7,10 +7,10 @@ use crate::disk::opening::open_without_usages;
 use quorum_arbiter::host::presence::PresenceFile;
 use quorum_arbiter::rehearsal::{Report, Takeover, Update, WaitingRehearsal};
 use quorum_arbiter::setup::OPEN_TIMEOUT;
-use quorum_arbiter::site::mount;
 use quorum_protocol::arbitration::Config;
 use quorum_protocol::tenancy::Phase;
 use scsi::disk::Options;
+use std::sync::mpsc::SyncSender;
 
 impl Session<'_> {
     /// Starts the rehearsal, which lasts as long as its handle. Blocks matter only to a log on this
@@ -37,53 +37,52 @@ impl Session<'_> {
     }
 
     /// Starts to check what the mount needs, for as long as the handle lasts.
-    pub(super) fn start_mount_rehearsal(&self) -> Option<mount::Rehearsal> {
+    pub(super) fn start_mount_rehearsal(&self) -> Option<SyncSender<()>> {
         let report = self.inbox.sender(Message::MountObstacle);
         let mount = self.args.mount.clone()?;
-        Some(mount::Rehearsal::start(mount, self.mount_permit(), report))
+        Some(mount.rehearse(self.mount_permit(), report))
     }
 
     pub(super) fn on_mount_obstacle(&mut self, obstacle: Option<String>) {
-        let (what, failed) = (self.describe_mount(), obstacle.is_some());
-        let words = obstacle
-            .as_ref()
-            .map(|why| format!("{what} cannot be mounted: {why}"));
-        self.set_obstacle("cannot-mount", words);
-        self.print(What::Rehearsal {
-            failed,
-            would_fail: failed,
-            step: "mount".to_owned(),
-            path: None,
-            cause: "cannot-mount".to_owned(),
-            words: match obstacle {
-                Some(why) => format!("a takeover would fail to mount {what}: {why}"),
-                None => format!("nothing prevents the mount of {what} any more"),
-            },
-        });
+        let what = self.describe_mount();
+        let words = match &obstacle {
+            Some(why) => format!("a takeover would fail to mount {what}: {why}"),
+            None => format!("nothing prevents the mount of {what} any more"),
+        };
+        let obstacle = obstacle.map(|why| format!("{what} cannot be mounted: {why}"));
+        self.set_obstacle("mount", "cannot-mount", obstacle, words);
     }
 
     pub(super) fn on_address_obstacle(&mut self, obstacle: Option<String>) {
-        let (cause, failed) = ("cannot-take-address", obstacle.is_some());
-        self.set_obstacle(cause, obstacle.clone());
-        self.print(What::Rehearsal {
-            failed,
-            would_fail: failed,
-            step: "address".to_owned(),
-            path: None,
-            cause: cause.to_owned(),
-            words: match obstacle {
-                Some(why) => format!("a takeover would fail to take the address: {why}"),
-                None => "this host could take the address again".to_owned(),
-            },
-        });
+        let words = match &obstacle {
+            Some(why) => format!("a takeover would fail to take the address: {why}"),
+            None => "this host could take the address again".to_owned(),
+        };
+        self.set_obstacle("address", "cannot-take-address", obstacle, words);
     }
 
-    fn set_obstacle(&mut self, cause: &'static str, words: Option<String>) {
-        match words {
-            Some(words) => self.history.obstacles.insert(cause, words),
+    /// Shows `why` in the verdict, or withdraws it, and prints `words`.
+    fn set_obstacle(
+        &mut self,
+        step: &str,
+        cause: &'static str,
+        why: Option<String>,
+        words: String,
+    ) {
+        let failed = why.is_some();
+        match why {
+            Some(why) => self.history.obstacles.insert(cause, why),
             None => self.history.obstacles.remove(cause),
         };
         self.show_takeover();
+        self.print(What::Rehearsal {
+            failed,
+            would_fail: failed,
+            step: step.to_owned(),
+            path: None,
+            cause: cause.to_owned(),
+            words,
+        });
     }
 
     pub(super) fn on_rehearsal_update(&mut self, update: Update) {

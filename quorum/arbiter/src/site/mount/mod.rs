@@ -20,9 +20,8 @@ pub mod protection;
 pub(super) mod record;
 mod rehearsal;
 
-pub use rehearsal::Rehearsal;
-
 use super::{Site, tools};
+use crate::process::threads::lock;
 use nix::errno::Errno;
 use nix::mount::MntFlags;
 use nix::sys::statvfs::{FsFlags, fstatvfs};
@@ -39,7 +38,7 @@ use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Number of retries of a clean unmount. An exiting process may still be closing its files.
@@ -123,7 +122,7 @@ impl Mount {
     /// Returns the kernel's error. Also fails if a file system is still active on the device,
     /// because mounting it again would show its cached data instead of the disk's contents.
     pub fn mount(&self, permit: &Permit) -> io::Result<String> {
-        let mut mounted_at = self.lock();
+        let mut mounted_at = lock(&self.mounted_at);
         self.ensure_unused(UNMOUNT_RETRIES)?;
         if let Some((_, why)) = foreign_paths(&self.source.to_string_lossy()).pop_first() {
             return Err(io::Error::other(why));
@@ -159,7 +158,7 @@ impl Mount {
     /// Returns the kernel's entry for this process's mount.
     pub fn listed(&self) -> io::Result<mounts::Mount> {
         let table = Table::own()?;
-        let record = self.record();
+        let record = lock(&self.record);
         let listed = record.as_ref().and_then(|it| it.find(&table, &self.source));
         Ok(listed.ok_or(NOT_MOUNTED_ERRNO)?.clone())
     }
@@ -176,7 +175,7 @@ impl Mount {
             Some(root) => RecordFile::create(site, &self.source, at, root.as_fd()),
             None => RecordFile::create(site, &self.source, at, Pinned::open(at)?.as_fd()),
         };
-        *self.record() = Some(record.map_err(|error| {
+        *lock(&self.record) = Some(record.map_err(|error| {
             let directory = site.runtime_dir.display();
             io::Error::other(format!("cannot record the mount in {directory}: {error}"))
         })?);
@@ -194,7 +193,7 @@ impl Mount {
     /// Forgets a mount that is gone.
     fn forget(&self, mounted_at: &mut Option<PathBuf>) {
         *mounted_at = None;
-        let record = self.record().take();
+        let record = lock(&self.record).take();
         record.into_iter().for_each(RecordFile::remove);
     }
 
@@ -205,7 +204,7 @@ impl Mount {
     /// Fails if the file system is busy, or stays active after the unmount. The error names its
     /// users, if they can be identified.
     pub fn unmount(&self) -> io::Result<()> {
-        let mut mounted_at = self.lock();
+        let mut mounted_at = lock(&self.mounted_at);
         if mounted_at.is_some() {
             // A busy file system may be detached later, which discards what is unwritten.
             let _best_effort = self.sync();
@@ -252,7 +251,7 @@ impl Mount {
 
     /// Removes the mount, if there is one. Returns whether its file system was shut down.
     fn shut_down_and_detach(&self) -> io::Result<bool> {
-        let mut mounted_at = self.lock();
+        let mut mounted_at = lock(&self.mounted_at);
         // The directory may be the mount point of another file system too.
         let Some(target) = mounted_at.as_deref() else {
             return Ok(false);
@@ -272,8 +271,7 @@ impl Mount {
     /// Fails if another mount covers it, because an unmount would remove that one instead.
     fn is_still_mounted(&self) -> io::Result<bool> {
         let table = Table::own()?;
-        let position = self
-            .record()
+        let position = lock(&self.record)
             .as_ref()
             .map(|it| it.position(&table, &self.source));
         match position {
@@ -298,16 +296,6 @@ impl Mount {
             return Err(Errno::EROFS.into());
         }
         Ok(())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<PathBuf>> {
-        self.mounted_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn record(&self) -> MutexGuard<'_, Option<RecordFile>> {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn open_root(&self) -> io::Result<File> {

@@ -1,6 +1,7 @@
 //! Checks on a waiting host what its mount would need, so that a failover is not the first test.
 
 use super::{Mount, Permit, choose_driver};
+use crate::process::threads::lock;
 use quorum_host::content;
 use quorum_host::pinned::Pinned;
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
@@ -9,28 +10,24 @@ use std::time::Duration;
 /// Interval between two checks.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// The thread that checks. It ends when this handle is dropped, and once the mount is made.
-pub struct Rehearsal {
-    _stop: SyncSender<()>,
-}
-
-impl Rehearsal {
-    /// Calls `report` with each new obstacle, and with `None` when the last one is gone.
-    pub fn start(
-        mount: Mount,
+impl Mount {
+    /// Starts a thread that calls `report` with each new obstacle, and with `None` when the last
+    /// one is gone. It ends when the handle is dropped, and once the mount is made.
+    pub fn rehearse(
+        self,
         permit: Permit,
         report: impl Fn(Option<String>) + Send + 'static,
-    ) -> Self {
+    ) -> SyncSender<()> {
         let (stop, stopped) = sync_channel(0);
         std::thread::spawn(move || {
             let (mut known, mut reported) = (None, None);
             loop {
                 // No read may put old blocks into the cache of a mount that is beginning.
-                let mounted_at = mount.lock();
+                let mounted_at = lock(&self.mounted_at);
                 if mounted_at.is_some() {
                     return;
                 }
-                let obstacle = check(&mount, &permit, &mut known).err();
+                let obstacle = check(&self, &permit, &mut known).err();
                 drop(mounted_at);
                 if obstacle != reported {
                     reported.clone_from(&obstacle);
@@ -41,7 +38,7 @@ impl Rehearsal {
                 }
             }
         });
-        Self { _stop: stop }
+        stop
     }
 }
 
