@@ -152,7 +152,7 @@ fn owner_mounts_after_winning_and_unmounts_on_release_or_loss() {
         assert!(is_mounted(&volume.target));
         depose_owner(world);
         qctl.until("command-ended");
-        assert!(qctl.until("unmounted")["error"].is_null());
+        assert_eq!(qctl.until("unmounted")["error"], Value::Null);
         assert_eq!(qctl.wait_for_exit().0, Some(106));
         assert_safe!(!is_mounted(&volume.target), "it is still mounted");
 
