@@ -86,6 +86,8 @@ pub(crate) fn is_alive(pid: i32) -> bool {
 pub(crate) fn depose_owner(world: &World) {
     const EXIT_UNIT_ATTENTION: i32 = 6;
     const EXIT_RESERVATION_CONFLICT: i32 = 24;
+    /// The owner has removed the key before `register` could read it back.
+    const EXIT_UNCONFIRMED: i32 = 112;
     let stranger = format!("emu:{}?nexus=stranger", world.file("disk").display());
     until("a CLEAR between two rounds of the defence", || {
         for verb in [
@@ -99,8 +101,9 @@ pub(crate) fn depose_owner(world: &World) {
                 .output()
                 .unwrap();
             if matches!(
-                pr.status.code(),
-                Some(EXIT_UNIT_ATTENTION | EXIT_RESERVATION_CONFLICT)
+                (verb[0], pr.status.code()),
+                (_, Some(EXIT_UNIT_ATTENTION | EXIT_RESERVATION_CONFLICT))
+                    | ("register", Some(EXIT_UNCONFIRMED))
             ) {
                 return None;
             }
