@@ -54,6 +54,11 @@ impl Signals {
         Some(signal)
     }
 
+    /// Passes each signal to `deliver`, until that returns `false`.
+    pub(super) fn forward(&self, deliver: impl Fn(Signal) -> bool) {
+        while self.next(PollTimeout::NONE).is_none_or(&deliver) {}
+    }
+
     /// Returns whether a stop was requested. No thread consumes a signal while the guard exists.
     pub(super) fn must_stop(&self) -> MutexGuard<'_, bool> {
         lock(&self.must_stop)

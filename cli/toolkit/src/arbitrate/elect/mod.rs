@@ -21,7 +21,6 @@ use super::options::{DiskConsents, EventOptions, IdentityOptions, TimesOptions};
 use super::printer::Printer;
 use super::session::{block_signals, cannot_start_error};
 use super::setup::{self, refusal};
-use super::signals::Signals;
 use super::systemd::ServiceManager;
 use crate::common::args::{parse_duration, parse_positive_duration, parse_size};
 use crate::common::exit::{Exit, Failure};
@@ -29,7 +28,6 @@ use crate::common::output::Output;
 use crate::common::{Context, clock, program};
 use crate::disk::opening::open_by;
 use lead::Lead;
-use nix::poll::PollTimeout;
 use quorum_arbiter::arbiter::host_file_name;
 use quorum_arbiter::election::{Access, Builder, Election, Error, ErrorKind};
 use quorum_arbiter::host::host_files;
@@ -158,7 +156,9 @@ impl Args {
         let to_loop = sender.clone();
         let deliver = move |operation, reply| send(&to_loop, Input::Request(operation, reply));
         let outbox = socket::start(ours, deliver).map_err(cannot_start)?;
-        forward_signals(signals, sender.clone()).map_err(cannot_start)?;
+        let to_loop = sender.clone();
+        let deliver = move |signal| to_loop.send(Input::Signal(signal)).is_ok();
+        threads::spawn("signals", move || signals.forward(deliver)).map_err(cannot_start)?;
         let to_loop = sender.clone();
         let guard = Guard::start(None, move |text| send(&to_loop, Input::Remark(text)));
         let cgroup = CommandCgroup::prepare(&site);
@@ -298,19 +298,6 @@ fn lock_node(site: &Site, node: u8) -> Result<File, Failure> {
             "run as root, or make that directory writable",
         )
     })
-}
-
-fn forward_signals(signals: Signals, to_loop: Sender<Input>) -> io::Result<()> {
-    let forward = move || {
-        loop {
-            if let Some(signal) = signals.next(PollTimeout::NONE)
-                && to_loop.send(Input::Signal(signal)).is_err()
-            {
-                return;
-            }
-        }
-    };
-    threads::spawn("signals", forward).map(drop)
 }
 
 fn send(to_loop: &Sender<Input>, input: Input) {

@@ -44,7 +44,6 @@ use crate::common::Context;
 use crate::common::clock::{self, Moment, ms};
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::Output;
-use nix::poll::PollTimeout;
 use nix::sys::signal::Signal;
 use qlog::maintenance::Ending;
 use qlog::{ClaimError, OpenError};
@@ -355,15 +354,8 @@ impl Session<'_> {
     fn forward_signals(&self) {
         let incoming = self.inbox.0.clone();
         let signals = Arc::clone(self.signals);
-        std::thread::spawn(move || {
-            loop {
-                if let Some(signal) = signals.next(PollTimeout::NONE)
-                    && incoming.send(Message::Signal(signal)).is_err()
-                {
-                    return;
-                }
-            }
-        });
+        let deliver = move |signal| incoming.send(Message::Signal(signal)).is_ok();
+        std::thread::spawn(move || signals.forward(deliver));
     }
 
     fn handle_message(&mut self, incoming: Message) {
