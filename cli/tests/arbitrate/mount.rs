@@ -117,6 +117,24 @@ fn a_stop_mark_follows_a_complete_unmount() {
     });
 }
 
+#[test]
+fn a_check_fails_once_the_file_system_is_read_only() {
+    with_volume(|world, volume| {
+        let check = ["--check=true", "--check-interval=100ms"];
+        let mut qctl = volume.arbitrate(world, &check, &["sleep", "600"]);
+        assert_eq!(qctl.until("health")["passing"], true);
+        until("a remount between two checks", || {
+            let mut remount = Command::new("mount");
+            remount.args(["-o", "remount,ro"]).arg(&volume.target);
+            remount.output().unwrap().status.success().then_some(())
+        });
+        let (code, printed) = qctl.wait_for_exit();
+        assert_eq!(code, Some(36), "{printed}");
+        assert!(printed.contains("is no longer writable"), "{printed}");
+        assert_safe!(!is_mounted(&volume.target), "it is still mounted");
+    });
+}
+
 /// A process with a copy of every mount, as a container has.
 struct Container(Child);
 

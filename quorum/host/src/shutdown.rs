@@ -9,6 +9,8 @@ use nix::errno::Errno;
 use scsi::hash::fnv1a64;
 use std::fs::File;
 use std::os::fd::AsRawFd;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
 use std::{fmt, io};
 
 /// Flag that discards cached data, including the journal (`XFS_FSOP_GOING_FLAGS_NOLOGFLUSH`).
@@ -23,6 +25,19 @@ nix::ioctl_read!(
     125,
     u32
 );
+
+/// Tests for writability by creating an unnamed file, which leaves no trace. After an error, a file
+/// system may reject all writes, yet older kernels still list it as writable.
+#[must_use]
+pub fn is_writable(at: &Path) -> bool {
+    let mut nameless = File::options();
+    nameless.write(true).custom_flags(libc::O_TMPFILE);
+    let refused = nameless.open(at).err().and_then(|why| why.raw_os_error());
+    // Only these errors indicate a failed file system. A healthy file system may be full, or lack
+    // `O_TMPFILE`.
+    let refused = refused.map(Errno::from_raw);
+    !matches!(refused, Some(Errno::EROFS | Errno::EIO | Errno::EUCLEAN))
+}
 
 /// Shuts down the file system that contains `within`. The caller must check that it is the right
 /// file system, because only a new mount undoes a shutdown.

@@ -9,11 +9,13 @@ use crate::arbitrate::health::Watcher;
 use crate::arbitrate::record::What;
 use crate::common::exit::{Exit, Failure};
 use quorum_arbiter::process::threads;
+use quorum_arbiter::site::mount::Mount;
 use quorum_arbiter::term::Tenant as _;
-use quorum_host::Trouble;
 use quorum_host::address::PROBE_TIMEOUT;
+use quorum_host::{Trouble, shutdown};
 use quorum_protocol::health_check::{Attempt, Limits, Readiness, Verdict};
 use quorum_protocol::tenancy::{Input, Phase};
+use std::cell::Cell;
 use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
@@ -135,7 +137,10 @@ impl Session<'_> {
             } else {
                 Readiness::Awaited
             };
-            let attempt = move |cancelled: &AtomicBool| program.run(limits.timeout, cancelled);
+            let find_fault = file_system_check(self.args.mount.as_ref());
+            let attempt = move |cancelled: &AtomicBool| {
+                find_fault().map_or_else(|| program.run(limits.timeout, cancelled), Attempt::Failed)
+            };
             Watcher::start((limits, readiness), attempt, move |it| {
                 send(Update::Checked(it));
             })
@@ -237,6 +242,22 @@ impl Session<'_> {
         if let Some(address) = self.service.address.as_ref().map(|it| it.ip.to_string()) {
             self.print(What::Address { address, present });
         }
+    }
+}
+
+/// Returns a check that names a file system which has ceased to accept writes. A service that only
+/// reads during its own check would not notice that.
+fn file_system_check(mount: Option<&Mount>) -> impl Fn() -> Option<String> + use<> {
+    let directory = mount.map(|mount| mount.directory().to_owned());
+    let was_writable = Cell::new(false);
+    move || {
+        let at = directory.as_ref()?;
+        let is_writable = shutdown::is_writable(at);
+        was_writable.set(was_writable.get() || is_writable);
+        (was_writable.get() && !is_writable).then(|| {
+            let at = at.display();
+            format!("{at} is no longer writable; see the kernel log for the error")
+        })
     }
 }
 

@@ -259,7 +259,7 @@ impl Kind for FileSystem {
         }
         // Check the fence before writing anything.
         guard.check_and_repair()?;
-        if wants_writes && !mount::is_writable(at) {
+        if wants_writes && !quorum_host::shutdown::is_writable(at) {
             return read_only();
         }
         // Reread the error counters. This check may have raised them, because some disks reject

@@ -5,7 +5,6 @@ use super::super::subprocess::{Subprocess, TimeoutAction};
 use super::super::{Outcome, Place, Trouble};
 use super::settings::Settings;
 use crate::kinds::data_disks::btrfs;
-use nix::errno::Errno;
 use quorum_host::btrfs::are_mounted_together;
 use quorum_host::driver::Driver;
 use quorum_host::in_use;
@@ -16,7 +15,6 @@ use quorum_host::stack::Block;
 use quorum_host::tools::describe_failure;
 use std::ffi::OsStr;
 use std::fs;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -81,18 +79,6 @@ pub(super) fn resolve_mount_point(at: &Path) -> PathBuf {
         (Some(parent), Some(name)) => parent.join(name),
         _ => at.to_owned(),
     }
-}
-
-/// Tests for writability by creating an unnamed file, which leaves no trace. After an error, a file
-/// system may reject all writes, yet older kernels still list it as writable.
-pub(super) fn is_writable(at: &Path) -> bool {
-    let mut nameless = fs::OpenOptions::new();
-    nameless.write(true).custom_flags(libc::O_TMPFILE);
-    let refused = nameless.open(at).err().and_then(|why| why.raw_os_error());
-    // Only these errors indicate a failed file system. A healthy file system may be full, or lack
-    // `O_TMPFILE`.
-    let refused = refused.map(Errno::from_raw);
-    !matches!(refused, Some(Errno::EROFS | Errno::EIO | Errno::EUCLEAN))
 }
 
 /// Returns the kernel's error counters for the device and its underlying disks. A change triggers a
