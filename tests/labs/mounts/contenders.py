@@ -14,7 +14,7 @@ from transports import Iscsi, Transport
 PATIENCE_S = 300
 AT = "/srv/db"
 # Each scenario has a LUN of its own, because a disk can stay reserved after it.
-LUNS = [1, 2, 3, 4]
+LUNS = [1, 2, 3, 4, 5]
 # Appends rows. A start reports how many it finds. The descendant keeps the mount busy.
 WRITER = f"""#!/bin/sh -e
 grep -q " {AT} " /proc/mounts

@@ -1,11 +1,15 @@
 """The scenarios of mount-lab."""
 
 import struct
+import time
 from collections.abc import Callable
 
 from contenders import PATIENCE_S, Contenders
 from guests import Host
 from lab import expect, say, until
+
+# Four defend intervals of the profile `classic`.
+REGISTRATION_S = 12
 
 
 def begin(lab: Contenders, disk: str) -> tuple[Host, Host]:
@@ -108,9 +112,35 @@ def hand_overs(lab: Contenders) -> None:
     owner.sh(f"/sbin/e2fsck -fn {lab.device}")
 
 
+def late_path(lab: Contenders) -> None:
+    """A node wins the disk on one path. The other needs the key before multipath writes on it."""
+    node, disk = lab.nodes[0], "/dev/mapper/lun5"
+    lab.use(disk, disk)
+    lab.start(node, "--again")
+    lab.until_writes(node)
+    lab.set_cables(node, False)
+    # A new attempt begins meanwhile, and fails on both paths several times.
+    time.sleep(40)
+    node.plug(1)
+    lab.until_writes(node, rows=1)
+    before = lab.timeline(node).count(" registered ")
+    node.plug(2)
+    sessions = "cat /sys/class/iscsi_session/*/state"
+    until("both sessions", lambda: node.sh(sessions).count("LOGGED_IN") == 2, PATIENCE_S, 1)
+
+    def is_registered() -> bool:
+        return lab.timeline(node).count(" registered ") > before
+
+    until("the key on the returning path", is_registered, REGISTRATION_S, 1)
+    lab.until_connected()
+    lab.until_writes(node, rows=15)
+    lab.stop(node)
+
+
 SCENARIOS: dict[str, Callable[[Contenders], None]] = {
     "partition": partition,
     "killed": killed,
     "clean-stop": clean_stop,
+    "late-path": late_path,
     "hand-overs": hand_overs,
 }
