@@ -86,8 +86,11 @@ class Contenders(San):
         expect(not self.is_mounted(node), f"a clean stop has left the mount on {node.name}")
 
     def kill(self, node: Host) -> None:
-        """Kills qctl and its keeper at once, so that neither can end the command's descendant."""
-        node.sh("both=$(cat /run/arbiter /run/keeper); kill -STOP $both; kill -KILL $both")
+        """Kills qctl, its keeper and its guard at once, so that none can end the descendant."""
+        node.sh("""
+            all="$(cat /run/arbiter /run/keeper) $(pidof cmd-guard)"
+            kill -STOP $all; kill -KILL $all
+        """)
         until("qctl to die", lambda: not self.runs(node, "arbiter"), PATIENCE_S, 1)
         expect(self.is_mounted(node) and self.runs(node, "descendant"), "nothing is left over")
 
