@@ -36,14 +36,16 @@ fn on_terminal(world: &World, host: &str, line: &str, (ws_col, ws_row): (u16, u1
     text
 }
 
-/// Asserts that only a line with a single word, such as a path, is wider than `columns`.
+/// Asserts that the terminal folds no line within a word, unless that word fills a whole row.
 #[track_caller]
 fn assert_fits(text: &str, columns: usize) {
     for line in text.lines() {
-        assert!(
-            line.chars().count() <= columns || !line.contains(' '),
-            "{line}"
-        );
+        let characters = Vec::from_iter(line.chars());
+        let rows = Vec::from_iter(characters.chunks(columns));
+        let is_clean = |[row, next]: &[&[char]; 2]| {
+            row.ends_with(&[' ']) || next.starts_with(&[' ']) || !row.contains(&' ')
+        };
+        assert!(rows.array_windows().all(is_clean), "{line}");
     }
 }
 

@@ -1,39 +1,19 @@
-//! Wraps text between words, but never inside a suggested command.
+//! Wraps text for a terminal, so that any command in it can be pasted.
 //!
-//! Services of all versions send their advice as plain sentences, so a command is recognised by its
-//! first word, and extends to the end of its clause. A command that is wider than the terminal
-//! stays on one line, which the terminal folds without inserting a newline, so it can be copied.
+//! A newline is inserted only between clauses, where no command continues. A clause that is wider
+//! than the terminal is padded with spaces up to the edge instead, so the terminal itself folds it
+//! between two words, and copies it as one line. Quoted text is never padded.
 
 use anstream::adapter::strip_str;
-
-/// The programs that messages suggest without backticks.
-const PROGRAMS: [&str; 9] = [
-    "chmod",
-    "journalctl",
-    "podman",
-    "qctl",
-    "ssh",
-    "sudo",
-    "systemctl",
-    "virsh",
-    "zpool",
-];
-
-/// Words with which a sentence continues after a command. They could also be arguments, so they
-/// count only in a clause that is too long for a line.
-const PROSE_WORDS: [&str; 14] = [
-    "and", "cannot", "does", "explains", "for", "here", "is", "lists", "on", "or", "shows", "the",
-    "was", "while",
-];
 
 /// The fewest columns in which text still wraps below its own start.
 const TEXT_COLUMNS_MIN: usize = 36;
 
-/// A word or a whole command.
-struct Piece {
+/// A word, or several in quotes.
+struct Word<'a> {
     /// The number of spaces before the text.
     gap: usize,
-    text: String,
+    text: &'a str,
 }
 
 /// Returns the number of characters in `text`, without its colours.
@@ -41,136 +21,95 @@ pub(super) fn width(text: &str) -> usize {
     strip_str(text).map(|part| part.chars().count()).sum()
 }
 
-/// Returns `prefix` followed by `text`, in lines of at most `columns` characters where possible.
+/// Returns `prefix` followed by `text`, laid out for a terminal with this many `columns`.
 pub(super) fn wrap(prefix: &str, text: &str, columns: usize) -> String {
+    let columns = columns.max(1);
     let mut indent = width(prefix);
     if indent + TEXT_COLUMNS_MIN > columns {
         indent = indent.min(columns / 5);
     }
     let mut paragraphs = text.lines();
-    let mut lines = fill(
-        prefix,
-        paragraphs.next().unwrap_or_default(),
-        indent,
-        columns,
-    );
+    let first = paragraphs.next().unwrap_or_default();
+    let mut page = fill(prefix, first, indent, columns);
     for paragraph in paragraphs {
-        lines.extend(fill(
-            &" ".repeat(indent),
-            paragraph.trim_start(),
-            indent,
-            columns,
-        ));
+        page.push('\n');
+        page += &fill(&" ".repeat(indent), paragraph.trim_start(), indent, columns);
     }
-    lines.join("\n")
+    page
 }
 
-fn fill(prefix: &str, text: &str, indent: usize, columns: usize) -> Vec<String> {
-    let room = columns - indent;
-    let pieces = pieces(text, room);
-    let mut lines = Vec::new();
-    let mut line = prefix.to_owned();
-    for (index, piece) in pieces.iter().enumerate() {
-        // Several spaces set off a phrase, which moves to the next line as a whole if it fits there.
-        let phrase = pieces[index + 1..]
+fn fill(prefix: &str, text: &str, indent: usize, columns: usize) -> String {
+    let (mut page, mut used) = (prefix.to_owned(), width(prefix));
+    let length = |words: &[Word<'_>]| {
+        words
             .iter()
-            .take_while(|next| next.gap < piece.gap);
-        let own = width(&piece.text);
-        let whole = own
-            + phrase
-                .map(|next| next.gap + width(&next.text))
-                .sum::<usize>();
-        let needed = if whole <= room { whole } else { own };
-        if width(&line) + piece.gap + needed <= columns {
-            line += &" ".repeat(piece.gap);
-        } else {
-            if !line.trim_end().is_empty() {
-                lines.push(line.trim_end().to_owned());
-            }
-            line = " ".repeat(indent.min(columns.saturating_sub(own)));
-        }
-        line += &piece.text;
-    }
-    lines.push(line.trim_end().to_owned());
-    lines
-}
-
-/// Splits `text` wherever a line of `room` columns may end.
-fn pieces(text: &str, room: usize) -> Vec<Piece> {
-    let mut words = Vec::new();
-    let mut gap = 0;
-    for word in text.split([' ', '\t']) {
-        if !word.is_empty() {
-            words.push(Piece {
-                gap,
-                text: word.to_owned(),
-            });
-            gap = 0;
-        }
-        gap += 1;
-    }
-    let mut pieces = Vec::new();
-    let mut rest = words.as_slice();
-    while let Some(first) = rest.first() {
-        let length = if starts_command(&first.text) {
-            command_length(rest, room)
-        } else {
-            1
-        };
-        let mut text = first.text.clone();
-        for word in &rest[1..length] {
-            text += &" ".repeat(word.gap);
-            text += &word.text;
-        }
-        pieces.push(Piece {
-            gap: first.gap,
-            text,
-        });
-        rest = &rest[length..];
-    }
-    pieces
-}
-
-fn starts_command(word: &str) -> bool {
-    let word = strip_str(word).to_string();
-    let word = word.trim_start_matches('(');
-    word.starts_with('`') || word.starts_with("--") || PROGRAMS.contains(&word)
-}
-
-/// Returns how many of `words` belong to the command that the first one starts.
-fn command_length(words: &[Piece], room: usize) -> usize {
-    let (mut quote, mut prose, mut used) = (None, None, 0);
+            .map(|it| it.gap + width(it.text))
+            .sum::<usize>()
+    };
+    let words = words(text);
     for (index, word) in words.iter().enumerate() {
-        let text = strip_str(&word.text).to_string();
-        if index > 0 && quote.is_none() {
-            if word.gap > 1 || text.starts_with('(') {
-                return index;
-            }
-            if PROSE_WORDS.contains(&text.as_str()) {
-                prose.get_or_insert(index);
-            }
-        }
-        used += word.gap + width(&text);
-        if let Some(end) = prose.filter(|_| used > room) {
-            return end;
-        }
-        for mark in text.chars().filter(|mark| "'\"`".contains(*mark)) {
-            quote = if quote == Some(mark) {
-                None
+        let rest = &words[index..];
+        let is_first = index == 0 || ends_clause(&words[index - 1], word);
+        // Several spaces set off a phrase. It moves as a whole if it can, and so does a clause.
+        let phrase = (rest.chunk_by(|_, next| next.gap < word.gap).next()).filter(|_| word.gap > 1);
+        let clause =
+            (rest.chunk_by(|one, next| !ends_clause(one, next)).next()).filter(|_| is_first);
+        let own = width(word.text);
+        let mut lengths = phrase.into_iter().chain(clause).map(length);
+        let whole = lengths.find(|whole| indent + whole - word.gap <= columns);
+        let mut gap = word.gap;
+        if used + whole.unwrap_or(gap + own) > columns {
+            gap = indent.min(columns.saturating_sub(own));
+            if is_first {
+                page.truncate(page.trim_end_matches(' ').len());
+                page.extend((!page.is_empty()).then_some('\n'));
             } else {
-                quote.or(Some(mark))
-            };
+                // A full row leaves no room for the space between the two words.
+                gap = gap.max(usize::from(used == columns));
+                page += &" ".repeat(columns - used);
+            }
+            used = 0;
         }
-        if quote.is_none() && text.ends_with([',', ';', '.', ':', ')', '`']) {
-            return index + 1;
-        }
+        page += &" ".repeat(gap);
+        page += word.text;
+        used = (used + gap + own).saturating_sub(1) % columns + 1;
     }
-    words.len()
+    page.trim_end().to_owned()
+}
+
+fn ends_clause(word: &Word<'_>, next: &Word<'_>) -> bool {
+    let plain = strip_str(word.text).to_string();
+    // Two colons end an IPv6 address, and a dot alone is a directory.
+    let has_mark = plain.ends_with([',', ';', '.', ':', ')']) && !plain.ends_with("::");
+    let is_punctuated = has_mark && plain.contains(char::is_alphanumeric);
+    is_punctuated || next.gap > 1 || next.text.starts_with('(')
+}
+
+/// Splits `text` at its spaces, except between single quotes or backticks.
+fn words(mut text: &str) -> Vec<Word<'_>> {
+    let mut words = Vec::new();
+    loop {
+        let rest = text.trim_start_matches([' ', '\t']);
+        if rest.is_empty() {
+            return words;
+        }
+        let mut end = 0;
+        while let Some(next) = rest[end..].chars().next().filter(|it| !" \t".contains(*it)) {
+            // An apostrophe follows a letter.
+            let opens = "'`".contains(next) && !rest[..end].ends_with(char::is_alphanumeric);
+            end += next.len_utf8();
+            end += (rest[end..].find(next).filter(|_| opens)).map_or(0, |quoted| quoted + 1);
+        }
+        let gap = text.len() - rest.len();
+        let word;
+        (word, text) = rest.split_at(end);
+        words.push(Word { gap, text: word });
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{strip_str, width, wrap};
+    use super::{strip_str, wrap};
 
     #[test]
     fn command_moves_to_the_next_line_as_a_whole() {
@@ -182,30 +121,34 @@ mod tests {
     }
 
     #[test]
-    fn no_width_breaks_a_command_or_loses_a_word() {
+    fn at_any_width_a_command_is_pasted_whole_and_no_word_is_cut() {
         for command in [
             "qctl cluster invite --witness | ssh THIRD qctl witness join",
             "qctl cluster recover --disk NEW --without a --without b",
             "qctl resource set web.app command='echo one,  and (two)'",
             "qctl group set web only=a,b",
-            "journalctl -u qctl -u qctl-groups",
+            "multipathd reconfigure && cp -r . /srv && ping fe80:: -c 1",
             "`umount /srv/größe`",
-            "--yes --if TOKEN",
         ] {
             for text in [
                 format!("{command}   (shows the cause)"),
                 format!("if that lasts, run {command} on the node that has the newest copy of it"),
-                format!("the group is held ({command}), so it stays where it is"),
+                format!("the node's group is held ({command}), so it stays where it is"),
             ] {
                 for columns in 0..120 {
                     let wrapped = wrap("          ", &text, columns);
-                    assert!(wrapped.contains(command), "{columns}:\n{wrapped}");
                     assert!(wrapped.split_whitespace().eq(text.split_whitespace()));
-                    let widest = columns.max(width(command) + "(),".len());
-                    assert!(
-                        wrapped.lines().all(|line| width(line) <= widest),
-                        "{wrapped}"
-                    );
+                    let words = shlex::split(command).unwrap().join(" ");
+                    let pastes = |line: &str| {
+                        let line = shlex::split(&line.replace("node's", "")).unwrap();
+                        line.join(" ").contains(&words)
+                    };
+                    assert!(wrapped.lines().any(pastes), "{columns}:\n{wrapped}");
+                    for line in wrapped.lines().filter(|_| columns > 40) {
+                        let line = Vec::from_iter(line.chars());
+                        let mut edges = (columns..line.len()).step_by(columns);
+                        assert!(edges.all(|edge| line[edge - 1..=edge].contains(&' ')));
+                    }
                 }
             }
         }
@@ -230,7 +173,7 @@ mod tests {
         let name = "n".repeat(70);
         assert_eq!(
             wrap(&format!("{name}  "), "has failed:\n  no such file", 80),
-            format!("{name}  has\n{0:16}failed:\n{0:16}no such file", "")
+            format!("{name}\n{0:16}has failed:\n{0:16}no such file", "")
         );
     }
 }
