@@ -3,8 +3,8 @@
 use crate::sample_cluster::try_change;
 use minicbor::{Decode, Encode};
 use quorum_core::change::Change;
-use quorum_core::database::{Database, Effect, Transaction, TransactionPayload};
-use quorum_core::ids::{ClusterId, Epoch, Incarnation, Mode, NodeNumber, Position};
+use quorum_core::database::{Database, Effect, Transaction};
+use quorum_core::ids::{ClusterId, Epoch, Incarnation, Mode, NodeNumber};
 use quorum_core::level::Level;
 use quorum_core::node::{Message, Node, Now, Origin};
 use quorum_core::placement::Clock;
@@ -78,21 +78,8 @@ fn new_node() -> Node {
     ];
     let set = |(key, number): (&str, i64)| Effect::Set(key.parse().expect("a key"), number.into());
     let first = Transaction {
-        cluster,
-        position: Position {
-            epoch: Epoch(1),
-            place: 1,
-        },
-        previous: Position::START,
-        at_ms: 0,
         owner: PEER,
-        who: String::new(),
-        reason: String::new(),
-        request: None,
-        what: TransactionPayload::Epoch {
-            mark: 1,
-            effects: values.map(set).into(),
-        },
+        ..Transaction::first(cluster, Epoch(1), 1, values.map(set).into())
     };
     let mut database = Database::new();
     database.follow(&first).expect("the first transaction");

@@ -4,7 +4,8 @@
 use qlog::storage::FileStorage;
 use qlog::{Cluster, Format, Lsn, State, StateError, Store, StoreError};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use test_support::Scratch;
 
 const FILE_BYTES: u64 = 1 << 20;
 
@@ -30,22 +31,6 @@ impl<const BAD: u8> State for Joined<BAD> {
     }
 }
 
-struct TempDir(PathBuf);
-
-impl TempDir {
-    fn new(name: &str) -> Self {
-        let path = std::env::temp_dir().join(format!("qlog-{name}-{}", std::process::id()));
-        fs::create_dir_all(&path).unwrap();
-        Self(path)
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        drop(fs::remove_dir_all(&self.0));
-    }
-}
-
 fn open(path: &Path) -> Result<Store<Joined>, StoreError> {
     Store::open_or_create_sized(path, FILE_BYTES)
 }
@@ -56,8 +41,8 @@ fn stored(path: &Path) -> Vec<u8> {
 
 #[test]
 fn a_refused_change_leaves_no_trace() {
-    let dir = TempDir::new("store-refused");
-    let path = dir.0.join("s");
+    let dir = Scratch::dir();
+    let path = dir.join("s");
     let mut store = open(&path).unwrap();
     store.commit(b"a").unwrap();
     assert!(matches!(store.commit(b"!"), Err(StoreError::Rejected(_))));
@@ -73,8 +58,8 @@ fn a_refused_change_leaves_no_trace() {
 
 #[test]
 fn a_failed_replay_changes_nothing() {
-    let dir = TempDir::new("store-replay");
-    let (record, snapshot) = (dir.0.join("r"), dir.0.join("s"));
+    let dir = Scratch::dir();
+    let (record, snapshot) = (dir.join("r"), dir.join("s"));
     open(&record).unwrap().commit(b"x").unwrap();
     open(&snapshot)
         .unwrap()
@@ -92,8 +77,8 @@ fn a_failed_replay_changes_nothing() {
 
 #[test]
 fn other_files_are_left_alone() {
-    let dir = TempDir::new("store-foreign");
-    let [text, zeros, log] = ["text", "zeros", "log"].map(|name| dir.0.join(name));
+    let dir = Scratch::dir();
+    let [text, zeros, log] = ["text", "zeros", "log"].map(|name| dir.join(name));
     fs::write(&text, "notes").unwrap();
     fs::write(&zeros, vec![0; 1 << 20]).unwrap();
     let file = FileStorage::create(&log, FILE_BYTES).unwrap();
@@ -110,8 +95,8 @@ fn other_files_are_left_alone() {
 
 #[test]
 fn one_of_many_finishes_an_interrupted_creation() {
-    let dir = TempDir::new("store-race");
-    let (path, draft) = (dir.0.join("s"), dir.0.join("s.qlog-new"));
+    let dir = Scratch::dir();
+    let (path, draft) = (dir.join("s"), dir.join("s.qlog-new"));
     fs::write(&path, "").unwrap();
     fs::write(&draft, "torn").unwrap();
     let results = std::thread::scope(|scope| {
@@ -133,8 +118,8 @@ fn one_of_many_finishes_an_interrupted_creation() {
 
 #[test]
 fn a_state_that_outgrows_its_store_can_be_moved_or_pruned() {
-    let dir = TempDir::new("store-full");
-    let (path, larger) = (dir.0.join("s"), dir.0.join("larger"));
+    let dir = Scratch::dir();
+    let (path, larger) = (dir.join("s"), dir.join("larger"));
     let mut store = open(&path).unwrap();
     let record = vec![7; 59 << 10];
     let commits = (0..20)
@@ -160,8 +145,8 @@ fn a_state_that_outgrows_its_store_can_be_moved_or_pruned() {
 
 #[test]
 fn a_replacement_survives_damage_to_either_copy() {
-    let dir = TempDir::new("store-damage");
-    let path = dir.0.join("s");
+    let dir = Scratch::dir();
+    let path = dir.join("s");
     let mut store = open(&path).unwrap();
     store.replace(Joined(b"old state".into())).unwrap();
     store.replace(Joined(b"new state".into())).unwrap();
@@ -204,9 +189,9 @@ impl State for Heap {
 
 #[test]
 fn growth_is_refused_at_the_limit_and_shrinking_never_is() {
-    let dir = TempDir::new("store-limit");
+    let dir = Scratch::dir();
     for (name, record) in [("large", &[b'x'; 4000][..]), ("amplified", b"+4000")] {
-        let path = dir.0.join(name);
+        let path = dir.join(name);
         let mut store = Store::<Heap>::open_or_create_sized(&path, FILE_BYTES).unwrap();
         let full = (0..100).find_map(|_| store.commit(record).err());
         assert!(matches!(full, Some(StoreError::StateTooLarge { .. })));
@@ -223,8 +208,8 @@ fn growth_is_refused_at_the_limit_and_shrinking_never_is() {
 
 #[test]
 fn a_store_that_an_earlier_version_has_overfilled_is_drained_or_names_the_way_out() {
-    let dir = TempDir::new("store-overshot");
-    let path = dir.0.join("s");
+    let dir = Scratch::dir();
+    let path = dir.join("s");
     drop(open(&path).unwrap());
     let found = qlog::open(FileStorage::open_for_writing(&path).unwrap(), &mut ()).unwrap();
     let log = found
@@ -237,7 +222,7 @@ fn a_store_that_an_earlier_version_has_overfilled_is_drained_or_names_the_way_ou
         log.append_durable(&[b'x'; 10_000]).unwrap();
     }
     drop(log);
-    let copy = dir.0.join("copy");
+    let copy = dir.join("copy");
     fs::copy(&path, &copy).unwrap();
 
     let mut store = Store::<Heap>::open(&path).unwrap();
@@ -284,15 +269,15 @@ fn a_state_can_opt_out_of_the_rebuild() {
         }
     }
 
-    let dir = TempDir::new("store-strict");
-    let mut store = Store::<Strict>::open_or_create_sized(dir.0.join("s"), FILE_BYTES).unwrap();
+    let dir = Scratch::dir();
+    let mut store = Store::<Strict>::open_or_create_sized(dir.join("s"), FILE_BYTES).unwrap();
     assert!(matches!(store.commit(b""), Err(StoreError::Rejected(_))));
 }
 
 #[test]
 fn a_reader_does_not_splice_a_restored_store_onto_what_it_has_read() {
-    let dir = TempDir::new("store-restored");
-    let path = dir.0.join("s");
+    let dir = Scratch::dir();
+    let path = dir.join("s");
     open(&path).unwrap().commit(b"a").unwrap();
     let backup = fs::read(&path).unwrap();
     open(&path).unwrap().commit(b"b").unwrap();
@@ -306,8 +291,8 @@ fn a_reader_does_not_splice_a_restored_store_onto_what_it_has_read() {
 
 #[test]
 fn a_missing_file_or_an_impossible_size_creates_nothing() {
-    let dir = TempDir::new("store-missing");
-    let path = dir.0.join("s");
+    let dir = Scratch::dir();
+    let path = dir.join("s");
     assert!(matches!(
         Store::<Joined>::open(&path),
         Err(StoreError::File { .. })
@@ -322,7 +307,7 @@ fn a_missing_file_or_an_impossible_size_creates_nothing() {
     ));
     let tiny = Store::<Joined>::open_or_create_sized(&path, 4096);
     assert!(matches!(tiny, Err(StoreError::Create(_))));
-    assert_eq!(fs::read_dir(&dir.0).unwrap().count(), 0);
+    assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
     fs::write(&path, "notes").unwrap();
     assert!(matches!(
         Store::<Joined>::open_read_only(&path),
@@ -332,8 +317,8 @@ fn a_missing_file_or_an_impossible_size_creates_nothing() {
 
 #[test]
 fn damage_and_a_rejected_record_fail_a_reader_only_while_they_last() {
-    let dir = TempDir::new("store-retry");
-    let path = dir.0.join("s");
+    let dir = Scratch::dir();
+    let path = dir.join("s");
     drop(open(&path).unwrap());
     let mut reader = Store::<Joined<b'x'>>::open_read_only(&path).unwrap();
     open(&path).unwrap().commit(&[b'a'; 20_000]).unwrap();

@@ -11,9 +11,9 @@ use scsi::reservation::{
 };
 use scsi::reservations::Reservations;
 use scsi::wire::sense::Sense;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use test_support::Scratch;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const TIMED_OUT: Answer = Answer::OutcomeUnknown(Uncertainty::TimedOut);
@@ -50,24 +50,23 @@ impl Reservations for Faulty {
 }
 
 struct Unit {
-    file: PathBuf,
+    file: Scratch,
     behaviour: &'static str,
     changes: Arc<Mutex<Vec<&'static str>>>,
 }
 
 impl Unit {
-    fn new(name: &str, behaviour: &'static str) -> Self {
-        let name = format!("scsi-all-paths-{}-{name}", std::process::id());
+    fn new(behaviour: &'static str) -> Self {
         Self {
-            file: std::env::temp_dir().join(name),
+            file: Scratch::vacant(),
             behaviour,
             changes: Arc::default(),
         }
     }
 
     /// Creates a free disk on which `a` and its victim `b` are registered.
-    fn registered(name: &str, behaviour: &'static str) -> Self {
-        let unit = Self::new(name, behaviour);
+    fn registered(behaviour: &'static str) -> Self {
+        let unit = Self::new(behaviour);
         for (nexus, key) in [("a", FENCING.key), ("b", FENCING.victim)] {
             let verb = Verb::register(None, Some(key), false);
             let mut path = unit.path(nexus, SOUND).reservations;
@@ -114,15 +113,9 @@ impl Unit {
     }
 }
 
-impl Drop for Unit {
-    fn drop(&mut self) {
-        drop(std::fs::remove_file(&self.file));
-    }
-}
-
 #[test]
 fn fencing_reserves_before_it_aborts_and_sends_no_reset() {
-    let unit = Unit::registered("abort", "standard");
+    let unit = Unit::registered("standard");
     assert_eq!(unit.fence(SOUND), Ok(Fenced::Aborted));
     assert_eq!(unit.take_changes(), "PR RESERVE, PR PREEMPT AND ABORT");
     assert_eq!(unit.fence(SOUND), Ok(Fenced::Earlier));
@@ -131,7 +124,7 @@ fn fencing_reserves_before_it_aborts_and_sends_no_reset() {
 
 #[test]
 fn fencing_falls_back_to_a_reset_and_repeats_it_for_a_removed_key() {
-    let unit = Unit::registered("fallback", "tgt");
+    let unit = Unit::registered("tgt");
     assert_eq!(unit.fence(SOUND), Ok(Fenced::Reset));
     assert!(unit.take_changes().ends_with("PR PREEMPT, LUN RESET"));
     assert_eq!(unit.keys(), [FENCING.key]);
@@ -140,7 +133,7 @@ fn fencing_falls_back_to_a_reset_and_repeats_it_for_a_removed_key() {
 
 #[test]
 fn fencing_without_abort_and_reset_fails_and_leaves_the_key() {
-    let unit = Unit::registered("neither", "tgt");
+    let unit = Unit::registered("tgt");
     let fenced = unit.fence(|verb, perform| {
         let is_reset = matches!(verb, Verb::Reset { .. });
         if is_reset { TIMED_OUT } else { perform() }
@@ -151,7 +144,7 @@ fn fencing_without_abort_and_reset_fails_and_leaves_the_key() {
 
 #[test]
 fn an_unanswered_abort_needs_a_reset() {
-    let fenced = Unit::registered("unanswered", "standard").fence(|verb, perform| {
+    let fenced = Unit::registered("standard").fence(|verb, perform| {
         let answer = perform();
         let is_lost = matches!(verb, Verb::Preempt { .. });
         if is_lost { TIMED_OUT } else { answer }
@@ -161,7 +154,7 @@ fn an_unanswered_abort_needs_a_reset() {
 
 #[test]
 fn fencing_does_not_trust_a_good_status() {
-    let fenced = Unit::registered("lie", "standard").fence(|verb, perform| {
+    let fenced = Unit::registered("standard").fence(|verb, perform| {
         if matches!(verb, Verb::Preempt { .. }) {
             return Answer::Done(Reply::Good);
         }
@@ -172,7 +165,7 @@ fn fencing_does_not_trust_a_good_status() {
 
 #[test]
 fn fencing_skips_dead_and_unregistered_paths() {
-    let unit = Unit::registered("skips", "standard");
+    let unit = Unit::registered("standard");
     let paths = [("x", DEAD), ("y", SOUND), ("a", SOUND)];
     let mut paths = paths.map(|(nexus, fault)| unit.path(nexus, fault));
     assert_eq!(FENCING.run(&mut paths, TIMEOUT), Ok(Fenced::Aborted));
@@ -180,7 +173,7 @@ fn fencing_skips_dead_and_unregistered_paths() {
 
 #[test]
 fn admission_tests_standby_ports_and_names_dead_paths() {
-    let unit = Unit::new("standby", "lio");
+    let unit = Unit::new("lio");
     let standby: Fault = |verb, perform| {
         if *verb == Verb::TestUnitReady {
             return Answer::Refused(Refusal::Sense(Sense::new(0x02, 0x04, 0x0b)));
@@ -197,7 +190,7 @@ fn admission_tests_standby_ports_and_names_dead_paths() {
 
 #[test]
 fn admission_finds_separate_reservations() {
-    let [one, other] = ["gateway1", "gateway2"].map(|name| Unit::new(name, "standard"));
+    let [one, other] = ["standard"; 2].map(Unit::new);
     let findings = one.admit(&mut [one.path("x", SOUND), other.path("y", SOUND)]);
     let (changed, blind) = ("x".to_owned(), "y".to_owned());
     let separate = Defect::SeparateReservations { changed, blind };
@@ -206,7 +199,7 @@ fn admission_finds_separate_reservations() {
 
 #[test]
 fn admission_finds_aptpl_that_is_declared_but_refused() {
-    let unit = Unit::new("aptpl", "standard");
+    let unit = Unit::new("standard");
     let path = unit.path("a", |verb, perform| {
         if matches!(verb, Verb::Register { options, .. } if options.aptpl) {
             return Answer::Refused(Refusal::Sense(Sense::new(0x05, 0x26, 0x00)));
@@ -234,7 +227,7 @@ fn admission_finds_a_missing_abort_that_is_not_declared() {
         ("standard", as_scsi, true),
         ("standard", as_nvme, true),
     ] {
-        let unit = Unit::new("no-abort", behaviour);
+        let unit = Unit::new(behaviour);
         let paths = &mut [unit.path("x", DEAD), unit.path("y", fault)];
         let can = read_capabilities(paths, TIMEOUT).unwrap();
         assert_eq!(rejects_abort(paths, &can, FENCING.key, TIMEOUT), expected);

@@ -21,10 +21,9 @@ use scsi::wire::cdb::Cdb;
 use scsi::wire::status::Status;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
+use test_support::Scratch;
 
 const TARGET_NAME: &str = "iqn.2026-01.test:disk";
 /// A timeout so long that it expires only if something hangs.
@@ -32,12 +31,10 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const TUR: [u8; 6] = [0; 6];
 const RESERVE6: [u8; 6] = [0x16, 0, 0, 0, 0, 0];
 
-static NEXT_FILE_NUMBER: AtomicU32 = AtomicU32::new(0);
-
 /// A target on a thread of its own.
 struct Target {
     port: u16,
-    file: PathBuf,
+    _file: Scratch,
     stop: Option<UnixStream>,
     thread: Option<JoinHandle<()>>,
 }
@@ -48,9 +45,7 @@ impl Target {
     }
 
     fn with_quirks(schedule: &str, secrets: &str, quirks: &[Quirk]) -> Self {
-        let number = NEXT_FILE_NUMBER.fetch_add(1, Ordering::Relaxed);
-        let name = format!("qctl-loopback-{}-{number}", std::process::id());
-        let file = std::env::temp_dir().join(name);
+        let file = Scratch::vacant();
         let store = FileStore::open(&file, Some(8 << 20)).unwrap();
         let config = Config {
             blocks: store.blocks().unwrap(),
@@ -71,7 +66,7 @@ impl Target {
         let thread = std::thread::spawn(move || server.serve(&stopped).unwrap());
         Self {
             port,
-            file,
+            _file: file,
             stop: Some(stop),
             thread: Some(thread),
         }
@@ -105,8 +100,6 @@ impl Drop for Target {
     fn drop(&mut self) {
         drop(self.stop.take());
         self.thread.take().unwrap().join().unwrap();
-        std::fs::remove_file(&self.file).unwrap();
-        std::fs::remove_file(self.file.with_extension("serial")).unwrap();
     }
 }
 

@@ -33,9 +33,10 @@ use scsi::logical_unit::{Behaviour, Config as UnitConfig};
 use scsi::reservation::{Answer, PersistentState, Reply, Verb};
 use std::net::SocketAddr;
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use test_support::Scratch;
 
 /// Environment variable that names the disk, in place of the two that the bench creates.
 const REAL_DISK_ENV_VAR: &str = "QCTL_BENCH_DISK";
@@ -43,15 +44,6 @@ const REAL_DISK_ENV_VAR: &str = "QCTL_BENCH_DISK";
 const DISK_BYTES: u64 = 2 * LOG_BYTES;
 const TARGET: &str = "iqn.2026-01.local.qctl:criterion-disk";
 const TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A directory that is removed on drop.
-struct TempDir(PathBuf);
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _best_effort = std::fs::remove_dir_all(&self.0);
-    }
-}
 
 /// Our iSCSI target, running in a thread.
 struct Target {
@@ -170,19 +162,17 @@ fn bench_hand_overs(group: &mut BenchmarkGroup<'_, WallTime>, site: Site<'_>) {
 }
 
 fn main() {
-    let path = std::env::temp_dir().join(format!("qctl-takes-{}", std::process::id()));
-    std::fs::create_dir_all(&path).unwrap();
-    let dir = TempDir(path);
-    let target = Target::start(&dir.0);
+    let dir = Scratch::dir();
+    let target = Target::start(&dir);
     let site = Site {
         disk: &target.url,
-        dir: &dir.0,
+        dir: &dir,
         delay: Duration::ZERO,
     };
     if std::env::args().any(|argument| argument == "--sanlock") {
         return sanlock::compare(site);
     }
-    let file = dir.0.join("emulated");
+    let file = dir.join("emulated");
     let emulated = format!("emu:{}?nexus=n{{node}}&size={DISK_BYTES}", file.display());
     let mut criterion = Criterion::default().configure_from_args();
     let named = std::env::var(REAL_DISK_ENV_VAR);

@@ -10,8 +10,9 @@ use crate::nodes::{LOG_BYTES, Owner, Site};
 use crate::{DISK_BYTES, TIMEOUT};
 use quorum_arbiter::keeper::die_with_parent;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
+use test_support::KilledOnDrop;
 
 const HAND_OVERS: usize = 21;
 
@@ -91,19 +92,12 @@ struct LoggedCommand {
 }
 
 /// A process that is killed on drop, because a daemon with a lockspace ignores requests to exit.
-struct Process(Child);
+struct Process(KilledOnDrop);
 
 impl Process {
     fn spawn(command: &mut Command) -> Self {
         die_with_parent(command.stdout(Stdio::null()).stderr(Stdio::null()));
-        Self(command.spawn().expect("sanlock is installed"))
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _gone = self.0.kill();
-        let _ended = self.0.wait();
+        Self(KilledOnDrop(command.spawn().expect("sanlock is installed")))
     }
 }
 

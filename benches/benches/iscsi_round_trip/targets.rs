@@ -7,8 +7,9 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
+use test_support::KilledOnDrop;
 
 const DISK_BYTES: usize = 64 << 20;
 const START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -18,7 +19,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) struct Target {
     pub(crate) name: &'static str,
     pub(crate) url: String,
-    process: Child,
+    process: KilledOnDrop,
 }
 
 impl Target {
@@ -30,13 +31,6 @@ impl Target {
             .find_map(|line| line.strip_prefix("VmRSS:"))
             .context("a process that has ended")?;
         Ok(line.trim().trim_end_matches(" kB").parse()?)
-    }
-}
-
-impl Drop for Target {
-    fn drop(&mut self) {
-        let _gone = self.process.kill();
-        let _ended = self.process.wait();
     }
 }
 
@@ -78,7 +72,7 @@ pub(crate) fn start_our_target(dir: &Path, work: &Path) -> Result<Target> {
     Ok(Target {
         name: "ours",
         url,
-        process,
+        process: KilledOnDrop(process),
     })
 }
 
@@ -99,7 +93,7 @@ pub(crate) fn start_tgt(work: &Path) -> Result<Target> {
     let target = Target {
         name: "tgt",
         url: format!("iscsi://127.0.0.1:{port}/{TARGET}/1"),
-        process,
+        process: KilledOnDrop(process),
     };
     let admin = |args: &[&str]| -> Result<bool> {
         let status = Command::new("tgtadm")

@@ -10,6 +10,7 @@ use qctl_toolkit::common::table::{Column, Table};
 use quorum_api::requests::{
     Access, CloseAccess, GetAccess, GrantAccess, May, OpenAccess, RevokeAccess,
 };
+use quorum_core::times::text::whole_ms;
 use quorum_service::http::{new_token, token_hash};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -182,9 +183,7 @@ impl Grant {
             sha256: token_hash(&token),
             may: self.may,
             groups: self.groups,
-            for_ms: self
-                .span
-                .map(|span| u64::try_from(span.as_millis()).unwrap_or(u64::MAX)),
+            for_ms: self.span.map(whole_ms),
         };
         self.change.submit(context, &grant)?;
         let name = grant.name;

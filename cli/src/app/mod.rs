@@ -6,6 +6,7 @@ use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::Report;
 use quorum_api::client::{App, Notice, Right};
+use quorum_core::times::text::whole_ms;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -136,7 +137,7 @@ impl Report for AppState {
             group: self.app.group(),
             fence: self.app.fence(),
             assigned: self.right.until.is_some(),
-            left_ms: u64::try_from(self.left.as_millis()).unwrap_or(u64::MAX),
+            left_ms: whole_ms(self.left),
             notice: self.right.notice.as_ref(),
         };
         json!(document)

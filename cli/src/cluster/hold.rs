@@ -4,6 +4,7 @@ use crate::client::change::Change;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
 use quorum_api::requests::HoldCluster;
+use quorum_core::times::text::whole_ms;
 use std::time::Duration;
 
 /// `qctl cluster hold`.
@@ -28,7 +29,7 @@ pub(super) struct Args {
 
 impl Args {
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let for_ms = u64::try_from(self.span.as_millis()).unwrap_or(u64::MAX);
+        let for_ms = whole_ms(self.span);
         self.change
             .submit_and_print(context, &HoldCluster { for_ms })
     }

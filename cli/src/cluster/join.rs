@@ -19,6 +19,7 @@ use quorum_api::requests::{Invitation, Invite, InviteWitness, Reseat, SetConfig,
 use quorum_core::arbitration::Mode;
 use quorum_core::conditions::Kind;
 use quorum_core::database::RefusalKind;
+use quorum_core::times::text::whole_ms;
 use quorum_net::hosted::DiskName;
 use quorum_net::invite::Token;
 use quorum_net::seat::Seat;
@@ -60,7 +61,7 @@ pub(crate) struct InviteArgs {
 impl InviteArgs {
     /// Prints the token.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        let for_ms = u64::try_from(self.open_for.as_millis()).unwrap_or(u64::MAX);
+        let for_ms = whole_ms(self.open_for);
         let invite = Invite {
             for_ms,
             replaces: self.replaces,

@@ -580,6 +580,7 @@ impl Parts {
 mod tests {
     use super::{Host, Mirror, Parts};
     use clap::Parser;
+    use test_support::Scratch;
 
     #[derive(Parser)]
     struct Line {
@@ -643,7 +644,7 @@ mod tests {
 
     #[test]
     fn mirrored_guest_depends_on_its_storage_and_needs_no_waiver() {
-        let file = std::env::temp_dir().join(format!("qctl-mirrored-{}.xml", std::process::id()));
+        let file = Scratch::vacant();
         let guest_of = |mirror: &str, source: &str| {
             let disk = format!("<devices><disk><source {source}/></disk></devices>");
             let xml =
@@ -681,7 +682,6 @@ mod tests {
                 .unwrap_err()
                 .contains("no mount point")
         );
-        std::fs::remove_file(&file).unwrap();
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! A command's program may be installed only on other nodes. This module therefore rejects only
 //! commands that no node could start.
 
+use quorum_host::tools::locate;
 use quorum_resources::kinds::{Outcome, Trouble, argv};
 use std::collections::BTreeMap;
 use std::env;
@@ -25,7 +26,7 @@ pub(super) fn check(parameters: &BTreeMap<String, String>) -> Outcome {
 /// Describes the mistake in `argv`, if any, for a user whose working directory is `here`.
 fn find_mistake(argv: &[String], here: &Path, home: &Path) -> Option<String> {
     let program = argv.first()?;
-    if let Some(path) = locate_program(program) {
+    if let Some(path) = locate(program) {
         let path = path.display();
         return has_crlf_shebang(program).then(|| {
             format!("the first line of {path} has a Windows line ending. To fix it: sed -i 's/\\r$//' {path}")
@@ -48,7 +49,7 @@ fn find_mistake(argv: &[String], here: &Path, home: &Path) -> Option<String> {
         ));
     }
     if let Some((first, _)) = program.split_once(char::is_whitespace) {
-        locate_program(first)?;
+        locate(first)?;
         return Some(format!(
             "program {program:?} not found. To run a program with arguments, remove the \
              quotes: -- {program}"
@@ -64,22 +65,11 @@ fn find_mistake(argv: &[String], here: &Path, home: &Path) -> Option<String> {
     None
 }
 
-/// Locates the program as the service would. The service's working directory is `/`.
-fn locate_program(program: &str) -> Option<PathBuf> {
-    if program.contains('/') {
-        let path = Path::new("/").join(program);
-        return path.is_file().then_some(path);
-    }
-    let dirs = env::var_os("PATH").unwrap_or_default();
-    let mut paths = env::split_paths(&dirs).map(|dir| dir.join(program));
-    paths.find(|path| path.is_file())
-}
-
 /// Returns whether the script's `#!` line ends in CRLF. The kernel would treat the carriage return
 /// as part of the interpreter's name.
 fn has_crlf_shebang(program: &str) -> bool {
     let mut start = Vec::new();
-    let script = locate_program(program).and_then(|path| File::open(path).ok());
+    let script = locate(program).and_then(|path| File::open(path).ok());
     let read = script.map(|script| script.take(FIRST_LINE_MAX).read_to_end(&mut start));
     let first = start
         .split(|byte| *byte == b'\n')
@@ -92,6 +82,7 @@ fn has_crlf_shebang(program: &str) -> bool {
 mod tests {
     use super::find_mistake;
     use std::path::Path;
+    use test_support::Scratch;
 
     fn message_for(argv: &[&str]) -> String {
         let argv: Vec<String> = argv.iter().map(|&word| word.to_owned()).collect();
@@ -105,12 +96,11 @@ mod tests {
         assert!(message_for(&["bin/run"]).ends_with("/srv/web/bin/run"));
         assert!(message_for(&["~/run"]).ends_with("/root/run"));
         assert!(message_for(&["PORT=80", "sleep", "1"]).contains("-- env PORT=80"));
-        let script = std::env::temp_dir().join(format!("qctl-slip-{}", std::process::id()));
+        let script = Scratch::vacant();
         std::fs::write(&script, "#!/bin/sh\r\nsleep 1\r\n").unwrap();
         let of_windows = message_for(&[script.to_str().unwrap()]);
         std::fs::write(&script, "#!/bin/sh\nprintf '\r\n'\n").unwrap();
         let good = message_for(&[script.to_str().unwrap()]);
-        std::fs::remove_file(script).unwrap();
         assert!(of_windows.contains("Windows line ending"), "{of_windows}");
         assert_eq!(good, "");
     }

@@ -1,7 +1,6 @@
 //! Prints the progress of a roll.
 
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::status::format_duration_ms;
 use crate::status::halted_roll::next_steps;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::exit::{Exit, Failure};
@@ -9,6 +8,7 @@ use qctl_toolkit::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report, WARNING_S
 use qctl_toolkit::common::table::{Column, Table};
 use quorum_api::requests::{GetRoll, RollState, RollStatus};
 use quorum_core::ids::Position;
+use quorum_core::times::text::age_text;
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::time::Duration;
@@ -120,7 +120,7 @@ impl Report for RollReport<'_> {
             &[Column::FIT, Column::left(8).gap(1), Column::right(8)],
         );
         for node in &roll.nodes {
-            let age = node.for_ms.map(format_duration_ms).unwrap_or_default();
+            let age = node.for_ms.map(age_text).unwrap_or_default();
             let detail = node.detail.as_deref().unwrap_or_default();
             nodes.row(&[&node.name, &node.stage, &age, &detail.trim_end()]);
         }

@@ -6,6 +6,7 @@ use qctl_toolkit::common::output::{ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Re
 use qctl_toolkit::common::table::{Column, Table};
 use qctl_toolkit::common::{Context, Run, clock};
 use quorum_core::node::Guards;
+use quorum_core::times::text::whole_ms;
 use quorum_sim::cluster;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -262,10 +263,6 @@ impl SimulationResults {
     }
 }
 
-fn to_millis(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
-}
-
 /// The statistics of a simulation of whole clusters.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Document<'a> {
@@ -314,8 +311,8 @@ impl Report for SimulationResults {
             seed: self.seed.to_string(),
             passed: self.runs - u64::from(self.failed.is_some()),
             failed: u64::from(self.failed.is_some()),
-            simulated_ms: to_millis(self.simulated),
-            real_ms: to_millis(self.took),
+            simulated_ms: whole_ms(self.simulated),
+            real_ms: whole_ms(self.took),
             owners: self.count("held"),
             failovers: self.count("failover"),
             faults: self.faults(),

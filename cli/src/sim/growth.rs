@@ -5,6 +5,7 @@ use qctl_toolkit::common::exit::{Exit, Failure};
 use qctl_toolkit::common::output::Report;
 use qctl_toolkit::common::table::{Column, Table};
 use qctl_toolkit::common::{Context, Run};
+use quorum_core::times::text::whole_ms;
 use quorum_sim::cluster::{Cost, Scaling};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -94,7 +95,7 @@ impl Report for GrowthReport {
     fn json(&self) -> Value {
         let cost = |cost: Cost| OperationCost {
             messages: cost.messages,
-            took_ms: u64::try_from(cost.took.as_millis()).unwrap_or(u64::MAX),
+            took_ms: whole_ms(cost.took),
         };
         let clusters = self.0.iter().map(|one| ClusterCosts {
             nodes: one.growth.nodes,

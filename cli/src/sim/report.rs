@@ -6,6 +6,7 @@ use qctl_toolkit::common::output::{
 use qctl_toolkit::common::schema::ModeName;
 use qctl_toolkit::common::table::{Column, Table};
 use quorum_core::arbitration::Mode;
+use quorum_core::times::text::whole_ms;
 use quorum_disk_sim::arbitration::counts::Counts;
 use quorum_disk_sim::arbitration::run::Outcome;
 use schemars::JsonSchema;
@@ -62,10 +63,6 @@ impl SimulationResults {
     fn times_real_time(&self) -> u64 {
         self.per_second(self.counts.simulated.as_secs())
     }
-}
-
-fn to_millis(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// The statistics of a simulation of arbitration.
@@ -234,8 +231,8 @@ impl Report for SimulationResults {
             mode: self.mode.map(Mode::name),
             passed: self.runs - u64::from(self.failed.is_some()),
             failed: u64::from(self.failed.is_some()),
-            simulated_ms: to_millis(counts.simulated),
-            real_ms: to_millis(self.took),
+            simulated_ms: whole_ms(counts.simulated),
+            real_ms: whole_ms(self.took),
             times_real_time: self.times_real_time(),
             events: counts.events,
             events_per_second: self.per_second(counts.events),
@@ -252,10 +249,10 @@ impl Report for SimulationResults {
             acknowledged_in_logs: counts.acknowledged_in_logs,
             late_log_writes: counts.late_log_writes,
             logs_exposed: counts.logs_exposed,
-            open_longest_ms: to_millis(counts.open_longest),
+            open_longest_ms: whole_ms(counts.open_longest),
             stalls_told: counts.stalls,
             healed: counts.healed,
-            healed_longest_ms: to_millis(counts.healed_longest),
+            healed_longest_ms: whole_ms(counts.healed_longest),
             healed_room_per_mille: counts.healed_room_per_mille,
             faults_total: counts.all_faults(),
             faults: Tally(
@@ -361,7 +358,7 @@ impl SimulationResults {
             counts.exposed,
             counts.exposed_with_aptpl,
             counts.let_in,
-            to_millis(counts.open_longest)
+            whole_ms(counts.open_longest)
         )?;
         writeln!(
             page,
@@ -375,7 +372,7 @@ impl SimulationResults {
             counts.pauses_survived,
             counts.stalls,
             counts.healed,
-            to_millis(counts.healed_longest),
+            whole_ms(counts.healed_longest),
             counts.healed_room_per_mille / 10,
             counts.healed_room_per_mille % 10
         )

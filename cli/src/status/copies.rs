@@ -4,13 +4,13 @@
 use super::findings::Findings;
 use super::layout::{Layout, Urgency, tally};
 use crate::client::host::{Host, QUERY_TIMEOUT};
-use crate::status::format_duration_ms;
 use qctl_toolkit::common::Context;
 use qctl_toolkit::common::output::{ERROR_STYLE, HEALTHY_STYLE, Report, WARNING_STYLE};
 use qctl_toolkit::common::report::Merged;
 use qctl_toolkit::common::table::{Column, Table, styled};
 use quorum_api::documents::Group;
 use quorum_api::requests::{DataCopy, GetCopies};
+use quorum_core::times::text::age_text;
 use quorum_core::views::Resource;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -129,7 +129,7 @@ fn describe_copy(copy: &DataCopy) -> String {
             "asynchronous".to_owned()
         }
         ("catching-up", _) => "catching up".to_owned(),
-        ("stale", Some(ms)) => format!("stale for {}", format_duration_ms(ms)),
+        ("stale", Some(ms)) => format!("stale for {}", age_text(ms)),
         ("stale", None) => "not current".to_owned(),
         (state, _) => state.to_owned(),
     };
@@ -148,7 +148,7 @@ fn describe_copy(copy: &DataCopy) -> String {
         text += &format!(", {percent} %");
         text.extend(
             copy.left_ms
-                .map(|ms| format!(", about {} left", format_duration_ms(ms))),
+                .map(|ms| format!(", about {} left", age_text(ms))),
         );
     }
     text.extend(copy.why.iter().map(|why| format!(": {why}")));

@@ -8,7 +8,7 @@ use qctl_toolkit::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, Rep
 use qctl_toolkit::common::screen::Screen;
 use qctl_toolkit::common::table::{Column, Table, styled};
 use quorum_api::requests::{GetHistory, GroupHistory, History, Outage};
-use quorum_core::history::span_text;
+use quorum_core::times::text::span_text;
 use serde_json::{Value, json};
 use std::io::{self, Write};
 

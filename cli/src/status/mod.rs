@@ -38,6 +38,7 @@ use qctl_toolkit::common::table::{Column, Table, styled};
 use quorum_api::documents::{Group, Node as NodeStatus, Resource, Status};
 use quorum_core::health_check::is_check_setting;
 use quorum_core::kinds::TypeFacts;
+use quorum_core::times::text::age_text;
 use quorum_disks::WithVoterWarning;
 use quorum_resources::kinds::handed_on::detect_from_settings;
 use schemars::JsonSchema;
@@ -184,7 +185,7 @@ impl Report for StatusReport {
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
         let (status, layout, screen) = (&self.status, self.layout, self.layout.screen);
         if let Some(hold) = &status.hold {
-            let (until, left) = (&hold.until, format_duration_ms(hold.left_ms));
+            let (until, left) = (&hold.until, age_text(hold.left_ms));
             let text =
                 format!("for {left}, until {until}: no group is checked, restarted or moved");
             screen.write_line(page, "HELD      ", &text)?;
@@ -307,7 +308,7 @@ impl Report for Nodes {
                 }),
             ];
             let facts = Vec::from_iter(facts.into_iter().flatten()).join("  ");
-            let age = format_duration_ms(node.for_ms);
+            let age = age_text(node.for_ms);
             table
                 .row(&[&node.name, &styled(style, state), &age, &facts])
                 .mark_if(wrong);
@@ -459,16 +460,5 @@ impl Report for Groups {
             )?;
         }
         Ok(())
-    }
-}
-
-/// Formats a duration for display.
-pub(crate) fn format_duration_ms(ms: u64) -> String {
-    let seconds = ms / 1000;
-    match seconds {
-        0..60 => format!("{seconds} s"),
-        60..3600 => format!("{} min", seconds / 60),
-        3600..86_400 => format!("{} h", seconds / 3600),
-        _ => format!("{} days", seconds / 86_400),
     }
 }

@@ -11,7 +11,8 @@ use serde_json::Value;
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
+use test_support::KilledOnDrop;
 use test_support::assert_safe;
 
 /// A loop device with ext4 on it, and a place to mount it.
@@ -136,13 +137,13 @@ fn a_check_fails_once_the_file_system_is_read_only() {
 }
 
 /// A process with a copy of every mount, as a container has.
-struct Container(Child);
+struct Container(KilledOnDrop);
 
 impl Container {
     fn start() -> Option<Self> {
         let mut unshare = Command::new("unshare");
         unshare.args(["--mount", "--propagation=private", "sleep", "600"]);
-        let mut container = Self(unshare.spawn().ok()?);
+        let mut container = Self(KilledOnDrop(unshare.spawn().ok()?));
         let process = &mut container.0;
         until("another namespace of mounts", || {
             let name = std::fs::read_to_string(format!("/proc/{}/comm", process.id())).ok()?;
@@ -150,13 +151,6 @@ impl Container {
             (name.trim() == "sleep" || over).then_some(())
         });
         process.try_wait().ok()?.is_none().then_some(container)
-    }
-}
-
-impl Drop for Container {
-    fn drop(&mut self) {
-        let _gone = self.0.kill();
-        let _ended = self.0.wait();
     }
 }
 

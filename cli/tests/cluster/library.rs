@@ -15,7 +15,8 @@ use std::fs::DirBuilder;
 use std::io::Write;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
+use test_support::KilledOnDrop;
 
 /// The environment variable with the example program's arguments. This test binary re-executes
 /// itself as that program.
@@ -30,16 +31,14 @@ fn the_example_founds_a_cluster_joins_it_and_takes_over() {
     let world = World::new();
     let (a, b) = (world.address("a"), world.address("b"));
     let found = ["found", "a", &a, &disk(&world, "a"), "alpha"];
-    let _first = Daemon::start(&world, "a", &found, "");
+    let _first = start_daemon(&world, "a", &found, "");
     until("a to own the disk", || {
         (world.run("a", &["status"]).document["owner"] == "a").then_some(())
     });
     world.create_workload("a", "web").done();
     let join = ["join", "b", &b, &disk(&world, "b")];
-    let _second = Daemon::start(&world, "b", &join, &world.invite("a", &[]));
-    until("b to be a member", || {
-        (world.run("b", &["status"]).code == 0).then_some(())
-    });
+    let _second = start_daemon(&world, "b", &join, &world.invite("a", &[]));
+    world.until_healthy("b");
     assert!(world.wait_for_active_instance("web").starts_with("a "));
 
     let running = Recovery::new(&Places::under(&world.file("a")), None);
@@ -69,7 +68,7 @@ fn an_embedded_node_tests_permissions_with_qctl() {
         &disk(&world, "a"),
         "alpha",
     ];
-    let _node = Daemon::start(&world, "a", &found, "");
+    let _node = start_daemon(&world, "a", &found, "");
     until("a to own the disk", || {
         (world.run("a", &["status"]).document["owner"] == "a").then_some(())
     });
@@ -127,33 +126,22 @@ fn disk(world: &World, host: &str) -> String {
     format!("emu:{}?nexus={host}", world.file("emulated").display())
 }
 
-/// The example as a process.
-struct Daemon(Child);
-
-impl Daemon {
-    fn start(world: &World, host: &str, arguments: &[&str], input: &str) -> Self {
-        let directory = world.file(host);
-        let qctl = Path::new(env!("CARGO_BIN_EXE_qctl"));
-        let mut path = vec![qctl.parent().unwrap().to_owned()];
-        path.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap()));
-        let arguments = [&[directory.to_str().unwrap()], arguments].concat();
-        let mut process = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "--nocapture"])
-            .arg("library::the_example_founds_a_cluster_joins_it_and_takes_over")
-            .env(EXAMPLE_ARGUMENTS_ENV, arguments.join("\n"))
-            .env("PATH", std::env::join_paths(path).unwrap())
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .spawn()
-            .unwrap();
-        writeln!(process.stdin.take().unwrap(), "{input}").unwrap();
-        Self(process)
-    }
-}
-
-impl Drop for Daemon {
-    fn drop(&mut self) {
-        let _gone = self.0.kill();
-        let _ended = self.0.wait();
-    }
+/// Starts the example as a process.
+fn start_daemon(world: &World, host: &str, arguments: &[&str], input: &str) -> KilledOnDrop {
+    let directory = world.file(host);
+    let qctl = Path::new(env!("CARGO_BIN_EXE_qctl"));
+    let mut path = vec![qctl.parent().unwrap().to_owned()];
+    path.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap()));
+    let arguments = [&[directory.to_str().unwrap()], arguments].concat();
+    let mut process = Command::new(std::env::current_exe().unwrap())
+        .args(["--exact", "--nocapture"])
+        .arg("library::the_example_founds_a_cluster_joins_it_and_takes_over")
+        .env(EXAMPLE_ARGUMENTS_ENV, arguments.join("\n"))
+        .env("PATH", std::env::join_paths(path).unwrap())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
+    writeln!(process.stdin.take().unwrap(), "{input}").unwrap();
+    KilledOnDrop(process)
 }

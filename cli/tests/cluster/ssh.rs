@@ -6,13 +6,14 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
+use test_support::KilledOnDrop;
 
 const SSHD: &str = "/usr/sbin/sshd";
 
 /// An sshd with its own keys. The client configuration maps every host name to it.
 pub(crate) struct Sshd {
-    process: Child,
+    _process: KilledOnDrop,
     client_settings: PathBuf,
 }
 
@@ -51,11 +52,12 @@ impl Sshd {
         let mut sshd = Command::new(SSHD);
         sshd.args(["-D", "-e", "-f"]).arg(directory.join("server"));
         let sshd = Self {
-            process: sshd
-                .stdin(Stdio::null())
-                .stderr(Stdio::null())
-                .spawn()
-                .unwrap(),
+            _process: KilledOnDrop(
+                sshd.stdin(Stdio::null())
+                    .stderr(Stdio::null())
+                    .spawn()
+                    .unwrap(),
+            ),
             client_settings: directory.join("client"),
         };
         until("sshd to listen", || TcpStream::connect(address).ok());
@@ -74,13 +76,6 @@ impl Sshd {
         command.env("QCTL_SSH_COMMAND", self.command());
         command.env("QCTL_HOST_FILES", world.file(host));
         command
-    }
-}
-
-impl Drop for Sshd {
-    fn drop(&mut self) {
-        let _gone = self.process.kill();
-        let _ended = self.process.wait();
     }
 }
 

@@ -13,12 +13,6 @@ fn until_problem(world: &World, words: &str) {
     });
 }
 
-fn until_healthy(world: &World) {
-    until("a healthy cluster", || {
-        (world.run("a", &["status"]).code == 0).then_some(())
-    });
-}
-
 #[test]
 #[ignore = "slow"]
 fn hung_tools_make_the_cluster_degraded() {
@@ -30,7 +24,7 @@ fn hung_tools_make_the_cluster_degraded() {
     until_problem(&world, "a cannot check its paths");
     until_problem(&world, "the disks of db hangs on a");
     fs::remove_file(world.file("hang")).unwrap();
-    until_healthy(&world);
+    world.until_healthy("a");
 }
 
 #[test]
@@ -46,7 +40,7 @@ fn a_mapping_that_cannot_be_removed_keeps_its_disk_reserved() {
     fs::remove_dir_all(world.file("block/lv")).unwrap();
     until("a free disk", || (!is_reserved(&world)).then_some(()));
     run(&world, "group start db");
-    until_healthy(&world);
+    world.until_healthy("a");
 }
 
 #[test]
@@ -101,7 +95,7 @@ fn a_disk_is_released_while_its_connection_still_exists() {
 
 fn add_standby(world: &World) {
     world.join("b", "b", &world.invite("a", &[])).done();
-    until_healthy(world);
+    world.until_healthy("a");
 }
 
 #[test]
@@ -132,7 +126,7 @@ fn a_name_that_leads_to_another_disk_is_refused_until_that_is_adopted() {
     let (_, command) = event.split_once("To adopt a replacement: qctl ").unwrap();
     run(&world, command.split_inclusive("--yes").next().unwrap());
     run(&world, "group start db");
-    until_healthy(&world);
+    world.until_healthy("a");
     assert!(!is_reserved(&world));
 }
 
@@ -160,7 +154,7 @@ fn a_group_waits_for_a_late_disk() {
         why.contains("no path to the disk").then_some(())
     });
     fs::remove_file(world.file("lun.disk")).unwrap();
-    until_healthy(&world);
+    world.until_healthy("a");
     let keys = world.run("a", &["config", "list", "groups/db"]).done();
     assert!(!keys.to_string().contains("retries"), "{keys}");
 }

@@ -2,9 +2,9 @@
 
 use nix::sys::statvfs::{FsFlags, statvfs};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
+use test_support::Scratch;
 
-pub(crate) struct Folder(pub(crate) PathBuf);
+pub(crate) struct Folder(pub(crate) Scratch);
 
 impl Folder {
     /// Creates a directory in `CLUSTER_TESTS_DIR`, or else in memory if possible. On a busy
@@ -14,20 +14,11 @@ impl Folder {
         let chosen = std::env::var_os("CLUSTER_TESTS_DIR").map(PathBuf::from);
         chosen
             .or_else(usable_shm_directory)
-            .map_or_else(Self::new, |parent| Self::create_in(&parent))
+            .map_or_else(Self::new, |parent| Self(Scratch::dir_in(&parent)))
     }
 
     pub(crate) fn new() -> Self {
-        Self::create_in(&std::env::temp_dir())
-    }
-
-    fn create_in(parent: &Path) -> Self {
-        static NEXT_DIR_NUMBER: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT_DIR_NUMBER.fetch_add(1, Ordering::Relaxed);
-        let name = format!("qctl-test-{}-{number}", std::process::id());
-        let path = parent.join(name);
-        std::fs::create_dir_all(&path).unwrap();
-        Self(path)
+        Self(Scratch::dir())
     }
 
     pub(crate) fn file(&self, name: &str) -> PathBuf {
@@ -45,10 +36,4 @@ fn usable_shm_directory() -> Option<PathBuf> {
         .flags()
         .intersects(FsFlags::ST_NOEXEC | FsFlags::ST_RDONLY);
     (free >= FREE_BYTES_MIN && !is_restricted).then(|| path.to_owned())
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        let _best_effort = std::fs::remove_dir_all(&self.0);
-    }
 }

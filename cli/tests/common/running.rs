@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
+pub(crate) use test_support::until;
 use test_support::{NO_PROGRESS, assert_safe};
 
 /// Timeout for every wait. On an idle host, each wait takes less than a tenth of this.
@@ -139,21 +140,6 @@ impl Drop for RunningProcess {
                 self.record_line(&line);
             }
         }
-    }
-}
-
-/// Calls `poll` until it returns a value, and panics on timeout.
-pub(crate) fn until<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    loop {
-        if let Some(seen) = poll() {
-            return seen;
-        }
-        assert!(
-            began.elapsed() < WAIT_TIMEOUT,
-            "{NO_PROGRESS}: waited for {what} in vain"
-        );
-        std::thread::sleep(Duration::from_millis(10));
     }
 }
 

@@ -4,10 +4,11 @@ use super::world::World;
 use crate::shown::CliFixture as _;
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Lines, Write as _};
-use std::process::{Child, ChildStdout, Stdio};
+use std::process::{ChildStdout, Stdio};
+use test_support::KilledOnDrop;
 
 struct Watch {
-    child: Child,
+    _child: KilledOnDrop,
     lines: Lines<BufReader<ChildStdout>>,
 }
 
@@ -19,7 +20,8 @@ impl Watch {
             .spawn()
             .unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        Self { child, lines }
+        let _child = KilledOnDrop(child);
+        Self { _child, lines }
     }
 
     /// Returns the next event, validated against its schema.
@@ -34,13 +36,6 @@ impl Watch {
         (0..count)
             .map(|_| self.next()["event"].as_str().unwrap().to_owned())
             .collect()
-    }
-}
-
-impl Drop for Watch {
-    fn drop(&mut self) {
-        let _gone = self.child.kill();
-        let _status = self.child.wait();
     }
 }
 

@@ -36,9 +36,7 @@ fn a_disk_that_a_member_does_not_see_is_refused_with_its_name() {
             shell("ip -n b link set san down");
             // Wait until both nodes are members. A node on a busy machine may have stalled, and the
             // cluster does not query unreachable nodes.
-            until("both to be members", || {
-                (world.run("a", &["status"]).code == 0).then_some(())
-            });
+            world.until_healthy("a");
             let refused = world.run("a", &["cluster", "disk", &new.disk]);
             refused.refused(107, "b did not find");
         },

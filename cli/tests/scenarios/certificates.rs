@@ -81,9 +81,7 @@ fn an_expiring_certificate_is_a_problem_and_an_invalid_one_does_not_replace_it()
     }
 
     let valid = format!("is valid until {}", install(89));
-    until("the problem to end", || {
-        (world.run_line("a", "status").code == 0).then_some(())
-    });
+    world.until_healthy("a");
     assert_eq!(finding(&valid)["good"], true);
     assert!(world.text("a", "access list").contains(&valid));
 }
@@ -110,7 +108,5 @@ fn a_missing_certificate_and_an_occupied_port_are_problems() {
     world.run_line("a", "access open");
     expect_problem("of b cannot be served on");
     drop(occupant);
-    until("the problem to end", || {
-        (world.run_line("a", "status").code == 0).then_some(())
-    });
+    world.until_healthy("a");
 }

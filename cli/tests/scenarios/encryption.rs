@@ -85,9 +85,7 @@ fn a_node_without_the_key_starts_nothing_until_another_node_has_sent_it() {
     assert!(!world.file("ready").exists());
     let _second = world.serve("b");
     assert_restored(&world);
-    until("a healthy cluster", || {
-        (world.run("a", &["status"]).code == 0).then_some(())
-    });
+    world.until_healthy("a");
     assert_eq!(
         fs::read_dir(world.file("a/state/log-keys"))
             .unwrap()
@@ -136,9 +134,7 @@ fn a_witness_with_a_lost_key_is_refilled_after_a_recovery() {
         .run_line("b", "cluster recover --yes --without a")
         .done();
     let _second = world.serve("a");
-    until("a healthy cluster", || {
-        (world.run("b", &["status"]).code == 0).then_some(())
-    });
+    world.until_healthy("b");
     wait_for_voters(&world, "b", &["a", "b", "c"]);
     assert!(
         world

@@ -69,9 +69,7 @@ fn unresponsive_disk_does_not_mark_nodes_offline() {
     );
     assert_eq!(status["groups"][0]["state"], "online", "{status:#}");
     world.restart_disk(&address);
-    until("all to be well", || {
-        (world.run("a", &["status"]).code == 0).then_some(())
-    });
+    world.until_healthy("a");
 }
 
 #[test]

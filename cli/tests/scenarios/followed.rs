@@ -12,9 +12,10 @@ use std::io::Read;
 use std::os::unix::fs::{MetadataExt, lchown, symlink};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use test_support::KilledOnDrop;
 
 /// Blocks every attempt to open a file, until it is dropped.
-struct FileLease(Child);
+struct FileLease(KilledOnDrop);
 
 impl FileLease {
     fn take(path: &Path) -> Self {
@@ -23,7 +24,7 @@ impl FileLease {
             fcntl F, 1024, 1 or die; print 0; sleep 60 for 1..9";
         let mut perl = Command::new("perl");
         perl.args(["-e", script]).arg(path).stdout(Stdio::piped());
-        let mut lease = Self(perl.spawn().unwrap());
+        let mut lease = Self(KilledOnDrop(perl.spawn().unwrap()));
         lease.wait_for_event();
         lease
     }
@@ -31,12 +32,6 @@ impl FileLease {
     fn wait_for_event(&mut self) {
         let output = self.0.stdout.as_mut().unwrap();
         output.read_exact(&mut [0]).unwrap();
-    }
-}
-
-impl Drop for FileLease {
-    fn drop(&mut self) {
-        let _gone = (self.0.kill(), self.0.wait());
     }
 }
 

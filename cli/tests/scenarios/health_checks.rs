@@ -115,9 +115,7 @@ fn a_new_check_is_tried_on_all_instances_and_restarts_none() {
         "{changed}"
     );
     set(&world, "check=true start_s=1m");
-    until("both instances to pass", || {
-        (world.run_line("a", "status").code == 0).then_some(())
-    });
+    world.until_healthy("a");
     assert_eq!(world.instances("web").len(), 2);
 }
 
@@ -258,9 +256,7 @@ fn missing_check_program_shows_before_a_failover_and_a_move_waits_for_the_check(
     });
     assert_eq!(world.run_line("a", "status").code, 36);
     world.install_program("b", "probe");
-    until("a target", || {
-        (world.run_line("a", "status").code == 0).then_some(())
-    });
+    world.until_healthy("a");
     std::thread::scope(|scope| {
         let moving = scope.spawn(|| world.run_line("a", "group move web b").done());
         wait_for(

@@ -42,9 +42,7 @@ fn missing_prerequisites_show_before_a_failover_and_reveal_no_secret() {
         assert!(!world.text("a", line).contains("hunter2"), "{line}");
     }
     save("PASSWORD=hunter2\n");
-    until("health", || {
-        (world.run_line("a", "status").code == 0).then_some(())
-    });
+    world.until_healthy("a");
 }
 
 #[test]

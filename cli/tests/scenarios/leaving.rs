@@ -147,9 +147,7 @@ fn departed_node_reports_leaving_and_rejoins_on_start() {
     assert!(!problems.contains(&"a is offline".into()), "{status:#}");
 
     world.run("a", &["cluster", "start"]).done();
-    until("all to be well", || {
-        (world.run("b", &["status"]).code == 0).then_some(())
-    });
+    world.until_healthy("b");
     world.run("a", &["group", "move", "web", "a"]).done();
 }
 

@@ -135,9 +135,7 @@ fn a_successor_stops_until_a_replica_covers_the_damage() {
     );
 
     let _a = world.serve("a");
-    until("a healthy cluster", || {
-        (world.run("b", &["status"]).code == 0).then_some(())
-    });
+    world.until_healthy("b");
     assert_eq!(get_shop_value(&world, "b"), "open");
 }
 

@@ -45,9 +45,7 @@ fn create_and_join_are_idempotent_and_reject_conflicts() {
     // If the service is down, joining again starts it.
     world.kill_host("b");
     assert_eq!(world.join("b", "b", &token).done()["changed"], false);
-    until("both to be well", || {
-        (world.run("a", &["status"]).code == 0).then_some(())
-    });
+    world.until_healthy("a");
 }
 
 #[test]
@@ -129,9 +127,7 @@ fn new_address(world: &World, host: &str) -> String {
 
 fn until_all_are_healthy(world: &World, hosts: &[&str]) {
     for host in hosts {
-        until("a healthy cluster", || {
-            (world.run(host, &["status"]).code == 0).then_some(())
-        });
+        world.until_healthy(host);
     }
 }
 

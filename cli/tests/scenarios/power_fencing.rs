@@ -15,9 +15,7 @@ fn wait_for_problem(world: &World, host: &str, words: &str) {
 }
 
 fn wait_for_health(world: &World) {
-    until("a healthy cluster", || {
-        (world.run_line("b", "status").code == 0).then_some(())
-    });
+    world.until_healthy("b");
 }
 
 #[test]

@@ -59,9 +59,7 @@ fn cluster_recovers_a_lost_log_from_one_replica() {
     // Node b finds that its replica has a different history, and adopts the recovered history.
     // Requests on b wait until then.
     world.run("b", &["cluster", "start"]).done();
-    until("both to be well", || {
-        (world.run("b", &["status"]).code == 0).then_some(())
-    });
+    world.until_healthy("b");
     run(&["config", "set", "apps/shop/open=no"]).done();
     let there = world.run("b", &shop).done();
     assert_eq!(there["values"]["apps/shop/open"], "no");

@@ -67,12 +67,6 @@ fn until_reported(world: &World, cause: &str) {
     }
 }
 
-fn until_healthy(world: &World) {
-    until("health", || {
-        (world.run_line("a", "status").code == 0).then_some(())
-    });
-}
-
 #[test]
 fn check_rehearses_and_lists_what_is_unproven() {
     let world = World::cluster(&["a", "b"]);
@@ -116,7 +110,7 @@ fn a_standby_that_loses_large_requests_is_reported_until_the_repair() {
     until_check_objects(&world, "gets no response", "MTU");
     until_reported(&world, "large-transfers");
     cable.hold_back(|_, _| None);
-    until_healthy(&world);
+    world.until_healthy("a");
 }
 
 #[test]
@@ -182,7 +176,7 @@ fn changes_that_become_slow_are_reported_with_a_profile_that_cures_them() {
     world
         .run_line("a", "cluster set profile=medium --yes")
         .done();
-    until_healthy(&world);
+    world.until_healthy("a");
 }
 
 #[test]

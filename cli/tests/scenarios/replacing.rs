@@ -13,12 +13,6 @@ fn wait_for_text(world: &World, host: &str, words: &str) -> String {
     })
 }
 
-fn wait_until_healthy(world: &World, host: &str) {
-    until("a healthy cluster", || {
-        (world.run_line(host, "status").code == 0).then_some(())
-    });
-}
-
 fn key_of(world: &World, directory: &str) -> String {
     fs::read_to_string(world.file(directory).join("node.key")).unwrap()
 }
@@ -54,7 +48,7 @@ fn a_group_that_an_eviction_has_narrowed_is_reported_until_that_is_confirmed() {
     wait_for_text(&world, "a", "qctl group set job only=a,NODE");
     assert_eq!(world.run_line("a", "status").code, 36);
     world.run_line("a", "group set job only=a").done();
-    wait_until_healthy(&world, "a");
+    world.until_healthy("a");
 }
 
 #[test]
@@ -62,7 +56,7 @@ fn a_machine_that_gets_the_number_of_an_evicted_node_takes_over() {
     let world = World::cluster(&["a", "b"]);
     world.run_line("a", "node evict b --yes").done();
     world.join("c", "b", &world.invite("a", &[])).done();
-    wait_until_healthy(&world, "a");
+    world.until_healthy("a");
     until("the admission to be complete", || {
         let keys = world.text("c", "config list nodes");
         (!keys.contains("admitted")).then_some(())
@@ -103,7 +97,7 @@ fn each_invitation_brings_one_new_key() {
         assert_eq!(world.join("b", "b", &token).done()["key"], "kept");
         assert_eq!(key_of(&world, "b/etc"), key);
         keys.push(key);
-        wait_until_healthy(&world, "a");
+        world.until_healthy("a");
     }
 }
 

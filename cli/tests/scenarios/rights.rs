@@ -8,29 +8,23 @@ use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::process::{Child, ChildStdout, Command, Stdio};
+use test_support::KilledOnDrop;
 
 /// A streamed response, which is closed when dropped.
-struct Stream(Child, BufReader<ChildStdout>);
+struct Stream(KilledOnDrop, BufReader<ChildStdout>);
 
 impl Stream {
     fn open(mut curl: Command) -> Self {
         curl.args(["--no-buffer", "--max-time", "300"]);
         let mut curl = curl.stdout(Stdio::piped()).spawn().unwrap();
         let output = BufReader::new(curl.stdout.take().unwrap());
-        Self(curl, output)
+        Self(KilledOnDrop(curl), output)
     }
 
     fn next(&mut self) -> Value {
         let mut line = String::new();
         self.1.read_line(&mut line).unwrap();
         serde_json::from_str(&line).unwrap()
-    }
-}
-
-impl Drop for Stream {
-    fn drop(&mut self) {
-        let _gone = self.0.kill();
-        let _ended = self.0.wait();
     }
 }
 

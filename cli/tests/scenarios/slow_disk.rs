@@ -45,7 +45,5 @@ fn a_slow_disk_is_named_without_an_owner_and_forgotten_when_it_recovers() {
     assert!(findings.contains(remedy), "{findings}");
 
     cable.delay_replies(Duration::ZERO);
-    until("the cluster to be healthy", || {
-        (world.run("a", &["status"]).code == 0).then_some(())
-    });
+    world.until_healthy("a");
 }

@@ -19,12 +19,6 @@ fn shared_disk_and_witness() -> (World, String) {
     (world, instance)
 }
 
-fn wait_until_healthy(world: &World, host: &str) {
-    until("a healthy cluster", || {
-        (world.run(host, &["status"]).code == 0).then_some(())
-    });
-}
-
 /// Kills `lost`, and returns the instance of `web` that then runs on `left`.
 fn fail_over(world: &World, lost: &str, left: &str) -> String {
     world.kill_host(lost);
@@ -48,7 +42,7 @@ fn a_group_keeps_its_process_both_ways_and_fails_over_after_each() {
     assert_eq!(world.run("b", &TO_HOSTED).done()["changed"], false);
     wait_for_voters(&world, "a", &ALL);
     let address = world.stop_disk();
-    wait_until_healthy(&world, "b");
+    world.until_healthy("b");
     assert_eq!(world.wait_for_active_instance("web"), instance);
     let instance = fail_over(&world, "b", "a");
 
@@ -63,7 +57,7 @@ fn a_group_keeps_its_process_both_ways_and_fails_over_after_each() {
     world.run_line("b", "cluster start").done();
     world.run_line("a", "witness remove c").done();
     world.kill_host("c");
-    wait_until_healthy(&world, "b");
+    world.until_healthy("b");
     assert_eq!(world.wait_for_active_instance("web"), instance);
     fail_over(&world, "a", "b");
     world.run_line("b", "config get apps/b").done();
@@ -97,7 +91,7 @@ fn a_move_survives_the_loss_of_the_command_and_the_owner_both_ways() {
         assert_eq!(world.run("b", command).done()["changed"], false);
         let set = world.run_line("b", "cluster disk list").done();
         assert_eq!(set["disks"]["list"].as_array().unwrap().len(), disks);
-        wait_until_healthy(&world, "b");
+        world.until_healthy("b");
         assert_eq!(world.wait_for_active_instance("web"), instance);
     }
 }

@@ -46,10 +46,11 @@ fn set_lock(device: &File, kind: libc::c_int) -> io::Result<()> {
 mod tests {
     use super::*;
     use nix::fcntl::{Flock, FlockArg};
+    use test_support::Scratch;
 
     #[test]
     fn lock_excludes_other_writers_but_not_udev() {
-        let path = std::env::temp_dir().join(format!("qlog-claim-{}", std::process::id()));
+        let path = Scratch::vacant();
         let open = || File::options().read(true).write(true).open(&path).unwrap();
         File::create(&path).unwrap();
         let (first, second) = (open(), open());
@@ -66,6 +67,5 @@ mod tests {
         lock_bytes(&second).unwrap();
         unlock_bytes(&second).unwrap();
         lock_bytes(&open()).unwrap();
-        std::fs::remove_file(path).unwrap();
     }
 }

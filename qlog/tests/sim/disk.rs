@@ -38,6 +38,7 @@
 //! faults in one incarnation of a process.
 
 use super::rng::Rng;
+use super::tape::checked_range;
 use qlog::Storage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -469,14 +470,6 @@ impl Port {
     }
 }
 
-fn checked_offset(len: usize, offset: u64, count: usize) -> io::Result<usize> {
-    let start = usize::try_from(offset).unwrap_or(usize::MAX);
-    match start.checked_add(count) {
-        Some(end) if end <= len => Ok(start),
-        _ => Err(io::ErrorKind::UnexpectedEof.into()),
-    }
-}
-
 impl Storage for Port {
     fn region_bytes(&self) -> u64 {
         self.disk.lock().live.len() as u64
@@ -488,7 +481,7 @@ impl Storage for Port {
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         let (mut core, fate) = self.begin_io(true)?;
-        let start = checked_offset(core.live.len(), offset, buffer.len())?;
+        let start = checked_range(core.live.len(), offset, buffer.len())?.start;
         match fate {
             Some(InjectedFault::ReadError) => {
                 self.record_fault_hit(&mut core, false);
@@ -513,7 +506,7 @@ impl Storage for Port {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let (mut core, fate) = self.begin_io(false)?;
         let sector = self.disk.sector;
-        let start = checked_offset(core.live.len(), offset, bytes.len())?;
+        let start = checked_range(core.live.len(), offset, bytes.len())?.start;
         let frame = core.is_frame(start);
         if fate.is_some_and(|fate| {
             !matches!(

@@ -2,6 +2,7 @@
 //! every flush is a point at which a crash can be examined.
 
 use super::oracle::Oracle;
+use super::tape::checked_range;
 use super::world::{SharedOracle, lock};
 use qlog::Storage;
 use std::collections::BTreeSet;
@@ -102,14 +103,6 @@ pub(crate) fn read(base: &[u8], patches: &[Patch], offset: usize, buffer: &mut [
     }
 }
 
-fn checked_offset(len: usize, offset: u64, count: usize) -> io::Result<usize> {
-    let start = usize::try_from(offset).unwrap_or(usize::MAX);
-    match start.checked_add(count) {
-        Some(end) if end <= len => Ok(start),
-        _ => Err(io::ErrorKind::UnexpectedEof.into()),
-    }
-}
-
 impl Storage for Overlay {
     fn region_bytes(&self) -> u64 {
         self.base.len() as u64
@@ -120,7 +113,7 @@ impl Storage for Overlay {
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        let start = checked_offset(self.base.len(), offset, buffer.len())?;
+        let start = checked_range(self.base.len(), offset, buffer.len())?.start;
         let core = self.lock();
         let sectors = start / SECTOR..(start + buffer.len()).div_ceil(SECTOR);
         if core.layer.broken.range(sectors).next().is_some() {
@@ -131,7 +124,7 @@ impl Storage for Overlay {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let start = checked_offset(self.base.len(), offset, bytes.len())?;
+        let start = checked_range(self.base.len(), offset, bytes.len())?.start;
         let mut core = self.lock();
         for sector in start / SECTOR..(start + bytes.len()) / SECTOR {
             core.layer.broken.remove(&sector);

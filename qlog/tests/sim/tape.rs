@@ -146,7 +146,7 @@ impl ScriptedDisk {
     }
 }
 
-fn checked_range(len: usize, offset: u64, count: usize) -> io::Result<Range<usize>> {
+pub(super) fn checked_range(len: usize, offset: u64, count: usize) -> io::Result<Range<usize>> {
     let start = usize::try_from(offset).unwrap_or(usize::MAX);
     match start.checked_add(count) {
         Some(end) if end <= len => Ok(start..end),

@@ -81,11 +81,11 @@ pub type Successor = Option<u8>;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use test_support::Scratch;
 
     #[test]
     fn request_is_taken_once_and_only_by_the_term_that_it_names() {
-        let dir = std::env::temp_dir().join(format!("qctl-hand-over-{}", std::process::id()));
-        std::fs::create_dir_all(&dir).unwrap();
+        let dir = Scratch::dir();
         let term = |key: &str| Presence {
             key: Some(key.to_owned()),
             ..Presence::default()

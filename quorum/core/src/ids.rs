@@ -112,6 +112,13 @@ impl Position {
         epoch: Epoch(0),
         place: 0,
     };
+
+    /// Returns the position that follows this one in its epoch.
+    #[must_use]
+    pub const fn next(self) -> Self {
+        let place = self.place + 1;
+        Self { place, ..self }
+    }
 }
 
 /// Identifies the change that selected a database's quorum disk. If two disks both have an owner,

@@ -1,6 +1,6 @@
 //! The reports of nodes: their encoding, and what the planner makes of them.
 
-use quorum_core::database::{Database, Effect, Transaction, TransactionPayload};
+use quorum_core::database::{Database, Effect, Transaction};
 use quorum_core::guest::Notice;
 use quorum_core::ids::{ClusterId, Epoch, Incarnation, Mode, NodeNumber, Position};
 use quorum_core::membership::Datagram;
@@ -105,26 +105,8 @@ fn report_with_every_fact() -> NodeReport {
 /// Returns the node `a`, whose monitors have replied.
 fn node() -> Node {
     let cluster = ClusterId([5; 16]);
-    let first = Transaction {
-        cluster,
-        position: Position {
-            epoch: Epoch(1),
-            place: 1,
-        },
-        previous: Position::START,
-        at_ms: 0,
-        owner: NodeNumber(1),
-        who: String::new(),
-        reason: String::new(),
-        request: None,
-        what: TransactionPayload::Epoch {
-            mark: 1,
-            effects: vec![Effect::Set(
-                "nodes/a/number".parse().expect("a key"),
-                1.into(),
-            )],
-        },
-    };
+    let number = Effect::Set("nodes/a/number".parse().expect("a key"), 1.into());
+    let first = Transaction::first(cluster, Epoch(1), 1, vec![number]);
     let mut database = Database::new();
     database.follow(&first).expect("the first transaction");
     let origin = Origin {

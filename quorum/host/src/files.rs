@@ -48,11 +48,7 @@ pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 /// Writes a file that has no readers yet, and syncs it to disk.
 pub fn write_new(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<()> {
     // A leftover file may have different permissions.
-    if let Err(error) = fs::remove_file(path)
-        && error.kind() != io::ErrorKind::NotFound
-    {
-        return Err(error);
-    }
+    ignore_missing(fs::remove_file(path))?;
     let mut file = OpenOptions::new()
         .write(true)
         .create_new(true)
@@ -60,6 +56,14 @@ pub fn write_new(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<()> {
         .open(path)?;
     file.write_all(bytes)?;
     file.sync_all()
+}
+
+/// Counts a removal or a move as done if there was no such file.
+pub fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
 }
 
 /// Syncs the parent directory, to make the file's name durable.

@@ -5,7 +5,7 @@ use crate::tools::Run;
 use scsi::host::files::{create_dirs, write_public};
 use std::collections::BTreeSet;
 use std::fs::remove_file;
-use std::io::{self, ErrorKind};
+use std::io::{self};
 use std::path::PathBuf;
 
 /// A directory with one file for each map whose queueing a process has turned off. It outlives that
@@ -44,10 +44,7 @@ impl UnqueuedMaps {
                 order("restorequeueing", map)
                     .map_err(|why| format!("{map} no longer queues writes: {why}"))?;
             }
-            match remove_file(self.0.join(map)) {
-                Err(why) if why.kind() != ErrorKind::NotFound => return Err(failed(why)),
-                Ok(()) | Err(_) => {}
-            }
+            crate::files::ignore_missing(remove_file(self.0.join(map))).map_err(&failed)?;
         }
         Ok(())
     }

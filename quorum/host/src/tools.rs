@@ -2,6 +2,8 @@
 //! for children.
 
 use std::ffi::OsStr;
+use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The `PATH` of the host's programs.
@@ -22,6 +24,29 @@ pub fn find(program: &str) -> Option<PathBuf> {
 #[must_use]
 pub fn is_installed(program: &str) -> bool {
     find(program).is_some()
+}
+
+/// Returns the files that a service would try for `program`. Its working directory is `/`, and it
+/// has this process's `PATH`.
+#[must_use]
+pub fn candidates(program: &str) -> Vec<PathBuf> {
+    let path = std::env::var_os("PATH").filter(|_| !program.contains('/'));
+    std::env::split_paths(&path.unwrap_or_default())
+        .map(|directory| Path::new("/").join(directory).join(program))
+        .collect()
+}
+
+/// Returns the first of the [`candidates`] that is a file.
+#[must_use]
+pub fn locate(program: &str) -> Option<PathBuf> {
+    candidates(program).into_iter().find(|path| path.is_file())
+}
+
+/// Returns the first of the [`candidates`] that is an executable file.
+#[must_use]
+pub fn locate_executable(program: &str) -> Option<PathBuf> {
+    let is_executable = |file: Metadata| file.is_file() && file.mode() & 0o111 != 0;
+    (candidates(program).into_iter()).find(|path| path.metadata().is_ok_and(is_executable))
 }
 
 /// Describes a failure from the program's first message.

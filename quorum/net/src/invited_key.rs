@@ -17,6 +17,7 @@ use crate::identity::{Fingerprint, Identity, IdentityError, KEY_FILE_NAME};
 use crate::invite::Token;
 use crate::random;
 use data_encoding::HEXLOWER;
+use quorum_host::files::ignore_missing;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -121,10 +122,7 @@ impl InvitedKey {
 /// Renames the key of a machine whose cluster has ended, so that the next cluster gets another.
 pub fn retire(config: &Path) -> io::Result<()> {
     let path = config.join(KEY_FILE_NAME);
-    match fs::rename(&path, files::with_suffix(&path, "left")) {
-        Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(()),
-        renamed => renamed,
-    }
+    ignore_missing(fs::rename(&path, files::with_suffix(&path, "left")))
 }
 
 fn invitation_dirs(config: &Path) -> impl Iterator<Item = PathBuf> + use<> {

@@ -7,6 +7,7 @@
 use crate::{files, random};
 use data_encoding::HEXLOWER;
 use quorum_core::disks::encryption::Keys;
+use quorum_host::files::ignore_missing;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
@@ -137,10 +138,7 @@ impl LogKeys {
     /// # Errors
     /// Fails if a file cannot be deleted.
     pub fn erase(state: &Path) -> io::Result<()> {
-        match fs::remove_dir_all(state.join(DIRECTORY)) {
-            Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed,
-        }
+        ignore_missing(fs::remove_dir_all(state.join(DIRECTORY)))
     }
 
     fn read(&self) -> RwLockReadGuard<'_, BTreeMap<String, LogKey>> {

@@ -7,6 +7,7 @@ use quorum_arbiter::host::node_files::{SEAT_BYTES_MAX as BYTES_MAX, SEAT_FILE as
 use quorum_core::arbitration::{Mode, NodeNumber};
 use quorum_core::ids::ClusterId;
 use quorum_core::times::Profile;
+use quorum_host::files::ignore_missing;
 use scsi::host::files::create_dirs;
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -136,10 +137,7 @@ impl Seat {
         if is_moved {
             return files::replace(&marker, 0o644, b"");
         }
-        match std::fs::remove_file(marker) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            Ok(()) | Err(_) => Ok(()),
-        }
+        ignore_missing(std::fs::remove_file(marker))
     }
 
     /// Removes the membership record, so that this machine belongs to no cluster. Leaves the
@@ -148,10 +146,7 @@ impl Seat {
     /// # Errors
     /// When the file cannot be removed.
     pub fn forget(dir: &Path) -> io::Result<()> {
-        match std::fs::remove_file(dir.join(FILE)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            Ok(()) | Err(_) => Ok(()),
-        }
+        ignore_missing(std::fs::remove_file(dir.join(FILE)))
     }
 
     /// Returns whether a service can start with this membership record.
@@ -206,10 +201,11 @@ pub fn profile_of(seat: &Seat) -> Option<Profile> {
 #[cfg(test)]
 mod tests {
     use super::Seat;
+    use test_support::Scratch;
 
     #[test]
     fn seat_round_trips_and_an_invalid_one_is_rejected() {
-        let dir = std::env::temp_dir().join(format!("qctl-seat-{}", std::process::id()));
+        let dir = Scratch::vacant();
         assert_eq!(Seat::read(&dir).expect("no seat is none"), None);
         let seat = Seat {
             cluster: "0123456789abcdef0123456789abcdef".into(),
@@ -236,6 +232,5 @@ mod tests {
         };
         wrong.write(&dir).expect("a folder");
         assert!(Seat::read(&dir).is_err());
-        std::fs::remove_dir_all(dir).expect("its own folder");
     }
 }

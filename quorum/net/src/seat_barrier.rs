@@ -82,10 +82,11 @@ fn has_note(dir: &Path, cluster: &str) -> io::Result<bool> {
 mod tests {
     use super::{NOTE_FILE, SEAT_FILE, Seat, write_note};
     use serde_json::json;
+    use test_support::Scratch;
 
     #[test]
     fn an_older_program_cannot_read_the_seat_of_a_node_with_a_note() {
-        let dir = std::env::temp_dir().join(format!("qctl-barrier-{}", std::process::id()));
+        let dir = Scratch::vacant();
         let seat = json!({ "cluster": "05".repeat(16), "name": "alpha", "node": 2, "own_name": "b",
             "disk": "/dev/sdb", "mode": "pr", "profile": "default", "listen": ["127.0.0.1:3343"] });
         let seat: Seat = serde_json::from_value(seat).unwrap();
@@ -119,6 +120,5 @@ mod tests {
         };
         of_another_cluster.write(&dir).unwrap();
         assert_eq!(read_as_0_1_5().unwrap(), of_another_cluster);
-        std::fs::remove_dir_all(dir).unwrap();
     }
 }

@@ -27,10 +27,9 @@ use quorum_host::process::children::describe_exit;
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::fd::AsFd;
-use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -73,14 +72,7 @@ pub enum Reply {
 
 /// Finds an executable by its absolute path, or by its name in this process's `PATH`.
 pub fn locate(program: &str) -> Result<PathBuf, Trouble> {
-    let is_executable = |path: &PathBuf| {
-        let found = path.metadata();
-        found.is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
-    };
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let mut candidates =
-        std::env::split_paths(&path).map(|dir| Path::new("/").join(dir).join(program));
-    candidates.find(is_executable).ok_or_else(|| {
+    quorum_host::tools::locate_executable(program).ok_or_else(|| {
         let program = Content::Command.harmless_part(program);
         Trouble(format!(
             "the check program {program} is missing or not executable"

@@ -29,25 +29,19 @@ use scsi::reservation::{
     Answer, Capabilities, Exchange, Key, RegisterOptions, Reply, ReservationType, Verb,
 };
 use scsi::reservations::{OverDevice, Reservations};
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
+use test_support::Scratch;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A disk, and the directories of a host, for one test.
-struct World(PathBuf);
+struct World(Scratch);
 
 impl World {
     fn new() -> Self {
-        static NEXT_DIR_NUMBER: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT_DIR_NUMBER.fetch_add(1, Ordering::Relaxed);
-        let name = format!("quorum-arbiter-{}-{number}", std::process::id());
-        let path = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&path).unwrap();
-        Self(path)
+        Self(Scratch::dir())
     }
 
     /// The disk as this nexus sees it.
@@ -85,12 +79,6 @@ impl World {
             Answer::Done(Reply::State(state)) => state,
             other => panic!("{other:?}"),
         }
-    }
-}
-
-impl Drop for World {
-    fn drop(&mut self) {
-        let _best_effort = std::fs::remove_dir_all(&self.0);
     }
 }
 

@@ -6,7 +6,8 @@ use scsi::emulated;
 use scsi::reservation::{Answer, Capabilities, Exchange, Key, RegisterOptions, Verb};
 use scsi::reservations::Reservations;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use test_support::wait_until;
 
 /// A path that sends RESERVE only while the gate is free.
 struct GatedReserve {
@@ -24,15 +25,6 @@ impl Reservations for GatedReserve {
             drop(self.gate.lock());
         }
         self.inner.perform(verb, bound)
-    }
-}
-
-#[track_caller]
-fn wait_until(mut is_done: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !is_done() {
-        assert!(began.elapsed() < TIMEOUT);
-        std::thread::sleep(Duration::from_millis(5));
     }
 }
 
@@ -58,8 +50,10 @@ fn ownership_is_fenced_only_until_the_disk_is_retaken() {
     let name = format!("emu:{}?nexus=stranger", world.0.join("disk").display());
     let mut unit = emulated::open(&name, TIMEOUT).unwrap();
     // The owner may enable APTPL again before the power fails.
-    wait_until(|| {
-        wait_until(|| matches!(stranger.perform(&register, TIMEOUT).answer, Answer::Done(_)));
+    wait_until("progress", || {
+        wait_until("progress", || {
+            matches!(stranger.perform(&register, TIMEOUT).answer, Answer::Done(_))
+        });
         unit.power_cycle(TIMEOUT).unwrap();
         let _attention = world.disk("onlooker").perform(&Verb::ReadState, TIMEOUT);
         world
@@ -69,11 +63,11 @@ fn ownership_is_fenced_only_until_the_disk_is_retaken() {
             .all(|it| Some(it.key) != key)
     });
 
-    wait_until(|| ownership.check().is_err());
+    wait_until("progress", || ownership.check().is_err());
     assert!(ownership.check().unwrap_err().retaking);
     assert!(ownership.check_before_write().unwrap_err().retaking);
     drop(closed);
-    wait_until(|| {
+    wait_until("progress", || {
         let checked = ownership.check();
         assert!(checked.err().is_none_or(|it| it.retaking), "{checked:?}");
         checked.is_ok()

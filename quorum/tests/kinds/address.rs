@@ -1,11 +1,12 @@
 //! Tests of an address resource next to the host's own addresses, and of what its clients observe.
 
 use super::namespace::{Neighbour, run_in_namespace, run_on_host};
-use super::{TestDir, error_of, ignore_progress, place, refusal, until};
+use super::{TestDir, error_of, ignore_progress, place, refusal};
 use quorum_resources::kinds::{Kind, address};
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use test_support::wait_until;
 
 /// A script that answers ARP and neighbour solicitations for an address after a delay. Its
 /// arguments begin with the interface, the address and the delay in seconds.
@@ -100,7 +101,7 @@ fn clients_reach_the_address_on_its_new_host() {
                     .run(&format!("ip neighbour show {address}"))
                     .contains(&own)
             };
-            until("the client has heard of it", knows);
+            wait_until("the client has heard of it", knows);
             assert!(client.succeeds(&connect), "{address}");
             resource.check(true).unwrap();
             resource.start(&mut ignore_progress).unwrap();
@@ -139,7 +140,7 @@ fn announcement_is_repeated_for_clients_that_missed_it() {
             // The client sends no query, so only a repeated announcement can update its neighbour
             // cache.
             let knows = || client.run("ip neighbour show 10.0.0.50").contains(&own);
-            until("the client has heard of it", knows);
+            wait_until("the client has heard of it", knows);
 
             resource.stop(&mut ignore_progress).unwrap();
             assert!(!addresses().contains("10.0.0.50"));
@@ -207,13 +208,13 @@ fn an_address_is_taken_from_a_lost_machine_whose_kernel_still_answers() {
             messages[0].starts_with(&format!("taken over from {theirs}")),
             "{messages:?}"
         );
-        until("the client has heard of it", || knows(&own));
+        wait_until("the client has heard of it", || knows(&own));
         assert!(reaches());
         // A client that resolves the address again may get the hung machine's reply first.
         client.run(&format!(
             "ip neighbour replace 10.0.0.50 lladdr {theirs} dev wire nud reachable"
         ));
-        until("the client has heard of it again", || knows(&own));
+        wait_until("the client has heard of it again", || knows(&own));
         assert!(reaches());
         resource.stop(&mut ignore_progress).unwrap();
     });
@@ -280,12 +281,12 @@ fn an_interface_that_fails_or_goes_fails_the_check() {
             let mut resource = resource("10.0.0.50/24");
             resource.start(&mut ignore_progress).unwrap();
             client.run("ip link set wire down");
-            until("the host has noticed", || resource.check(false).is_err());
+            wait_until("the host has noticed", || resource.check(false).is_err());
             assert!(error_of(resource.check(false)).contains("client0 has no link"));
             assert!(error_of(resource.restore()).contains("client0 has no link"));
             assert!(resource.cannot_run_here());
             client.run("ip link set wire up");
-            until("the host has noticed", || resource.check(false).is_ok());
+            wait_until("the host has noticed", || resource.check(false).is_ok());
             run_on_host("ip link set client0 down");
             assert!(error_of(resource.check(false)).contains("client0 is administratively down"));
             run_on_host("ip link del client0");
@@ -364,7 +365,7 @@ fn slow_holder_keeps_the_address_and_the_next_start_waits_longer() {
                 "python3 {program} wire {address} 0.15 {} >{ready}",
                 started.display()
             ));
-            until("it answers", || folder.read("ready").contains("ready"));
+            wait_until("it answers", || folder.read("ready").contains("ready"));
             let prefix = if address.contains(':') { 64 } else { 24 };
             let mut resource = resource(&format!("{address}/{prefix}"));
             let notified = Arc::new(AtomicBool::new(false));
@@ -373,7 +374,7 @@ fn slow_holder_keeps_the_address_and_the_next_start_waits_longer() {
             // The start succeeds, because no reply to the address probe arrives in time.
             resource.start(&mut ignore_progress).unwrap();
             std::fs::write(&started, "").unwrap();
-            until("it is heard", || notified.load(Ordering::SeqCst));
+            wait_until("it is heard", || notified.load(Ordering::SeqCst));
             let why = error_of(resource.check(false));
             assert!(why.contains("is in use") && why.contains(&holder), "{why}");
             assert!(!addresses().contains(address));
@@ -411,7 +412,7 @@ fn later_claimant_is_reported_and_the_address_is_defended() {
             client.run(
                 "ip neighbour replace 10.0.0.50 lladdr 02:00:00:00:00:99 dev wire nud reachable",
             );
-            until("the client has heard of it again", || knows(&own));
+            wait_until("the client has heard of it again", || knows(&own));
         }
         // Another machine takes the address without probing, and sends packets from that address.
         thief.run("ip address add 10.0.0.50/24 dev wire");
@@ -423,11 +424,11 @@ fn later_claimant_is_reported_and_the_address_is_defended() {
                 .remark()
                 .is_some_and(|output| output.contains(&theirs))
         };
-        until("it is noticed", is_named);
+        wait_until("it is noticed", is_named);
         client.run(&format!(
             "ip neighbour replace 10.0.0.50 lladdr {theirs} dev wire nud reachable"
         ));
-        until("the client is called back", || {
+        wait_until("the client is called back", || {
             thief.run(
                 "ip neighbour flush dev wire; (exec 3<>/dev/tcp/10.0.0.1/9) 2>/dev/null || true",
             );
@@ -468,7 +469,7 @@ fn externally_removed_address_is_restored_at_once() {
                     output.is_empty() || output.contains("incomplete"),
                     "{output}"
                 );
-                until("it is back", is_here);
+                wait_until("it is back", is_here);
             }
             resource.check(false).unwrap();
             let route = run_on_host(&format!(
@@ -490,7 +491,7 @@ fn externally_removed_address_is_restored_at_once() {
             assert!(!is_here());
             in_monitor.restore().unwrap();
             run_on_host(&format!("ip address del {address} dev client0"));
-            until("it is back", is_here);
+            wait_until("it is back", is_here);
             resource.check(false).unwrap();
             resource.stop(&mut ignore_progress).unwrap();
             assert!(!is_here());

@@ -15,10 +15,9 @@ mod program;
 
 use quorum_resources::kinds::{Kind, Outcome, Place, Trouble};
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::path::Path;
+use std::time::Duration;
+use test_support::Scratch;
 
 /// Timeout that only a stalled machine exceeds.
 const LONG_TIMEOUT: Duration = Duration::from_secs(60);
@@ -48,32 +47,15 @@ fn error_of(outcome: Outcome) -> String {
     outcome.unwrap_err().0
 }
 
-/// Waits for a condition, and panics on timeout.
-fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let end = Instant::now() + LONG_TIMEOUT;
-    while !condition() {
-        assert!(
-            Instant::now() < end,
-            "in {LONG_TIMEOUT:?} it has not come: {what}"
-        );
-        sleep(Duration::from_millis(5));
-    }
-}
-
 /// A progress callback that discards its messages.
 fn ignore_progress(_progress: &str) {}
 
 /// A temporary directory that is removed when the test ends.
-struct TestDir(PathBuf);
+struct TestDir(Scratch);
 
 impl TestDir {
     fn new() -> Self {
-        static NEXT_DIR_NUMBER: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT_DIR_NUMBER.fetch_add(1, Ordering::Relaxed);
-        let name = format!("quorum-kinds-{}-{number}", std::process::id());
-        let path = std::env::temp_dir().join(name);
-        fs::create_dir_all(&path).unwrap();
-        Self(path)
+        Self(Scratch::dir())
     }
 
     fn path(&self) -> &Path {
@@ -90,11 +72,5 @@ impl TestDir {
 
     fn read(&self, name: &str) -> String {
         fs::read_to_string(self.0.join(name)).unwrap_or_default()
-    }
-}
-
-impl Drop for TestDir {
-    fn drop(&mut self) {
-        let _best_effort = fs::remove_dir_all(&self.0);
     }
 }

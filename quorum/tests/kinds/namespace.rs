@@ -7,8 +7,10 @@
 use nix::unistd::geteuid;
 use std::fs::read_link;
 use std::io::Write;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
+use test_support::KilledOnDrop;
+use test_support::wait_until;
 
 /// The environment variable that is set in the process inside the namespace.
 const IN_NAMESPACE_ENV: &str = "QUORUM_TEST_INSIDE";
@@ -88,7 +90,7 @@ fn run(command: &mut Command) -> String {
 }
 
 /// Another host, at the other end of a veth pair.
-pub(crate) struct Neighbour(Child);
+pub(crate) struct Neighbour(KilledOnDrop);
 
 impl Neighbour {
     /// Creates a neighbour behind the host's interface `name`. The neighbour's own interface is
@@ -103,13 +105,13 @@ impl Neighbour {
         while network(&sleep.id().to_string()) == network("self") {
             std::thread::sleep(Duration::from_millis(1));
         }
-        let neighbour = Self(sleep);
+        let neighbour = Self(KilledOnDrop(sleep));
         let pid = neighbour.0.id();
         run_on_host(&format!(
             "ip link add {name} type veth peer name wire netns {pid}; ip link set {name} up; ip link set lo up"
         ));
         neighbour.run("ip link set wire up");
-        super::until("the link is up", || {
+        wait_until("the link is up", || {
             run_on_host(&format!("ip link show {name}")).contains("state UP")
                 && neighbour.run("ip link show wire").contains("state UP")
         });
@@ -127,8 +129,8 @@ impl Neighbour {
     }
 
     /// Starts a shell command on the neighbour, which runs until the result is dropped.
-    pub(crate) fn spawn(&self, line: &str) -> BackgroundProcess {
-        BackgroundProcess(self.command(&format!("exec {line}")).spawn().unwrap())
+    pub(crate) fn spawn(&self, line: &str) -> KilledOnDrop {
+        KilledOnDrop(self.command(&format!("exec {line}")).spawn().unwrap())
     }
 
     fn command(&self, line: &str) -> Command {
@@ -136,22 +138,5 @@ impl Neighbour {
         let pid = self.0.id().to_string();
         command.args(["--target", &pid, "--net", "bash", "-c", line]);
         command
-    }
-}
-
-/// A program that runs until this is dropped.
-pub(crate) struct BackgroundProcess(Child);
-
-impl Drop for BackgroundProcess {
-    fn drop(&mut self) {
-        let _gone = self.0.kill();
-        let _status = self.0.wait();
-    }
-}
-
-impl Drop for Neighbour {
-    fn drop(&mut self) {
-        let _gone = self.0.kill();
-        let _status = self.0.wait();
     }
 }

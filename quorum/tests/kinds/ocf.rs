@@ -2,9 +2,10 @@
 
 use super::address::{addresses, client};
 use super::namespace::{run_in_namespace, run_on_host};
-use super::{TestDir, error_of, ignore_progress, place, refusal, until};
+use super::{TestDir, error_of, ignore_progress, place, refusal};
 use quorum_resources::kinds::{Kind, Place, ocf};
 use std::path::Path;
+use test_support::wait_until;
 
 /// An agent that records its actions and environment, and evaluates its parameter `does`.
 const AGENT: &str = r#"#!/bin/sh
@@ -163,7 +164,7 @@ fn daemon_started_by_an_agent_can_keep_writing_output() {
     ocf_resource(&dir, &[("does", &does)])
         .start(&mut ignore_progress)
         .unwrap();
-    until("it has written everything", || {
+    wait_until("it has written everything", || {
         dir.path().join("written").exists()
     });
 }

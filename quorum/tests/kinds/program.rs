@@ -1,9 +1,10 @@
 //! Tests of third-party resource types: scripts that the tests write, and the two examples.
 
 use super::namespace::{run_in_namespace, run_on_host};
-use super::{TestDir, error_of, ignore_progress, place, refusal, until};
+use super::{TestDir, error_of, ignore_progress, place, refusal};
 use quorum_resources::kinds::{Kind, Place, program};
 use std::path::Path;
+use test_support::wait_until;
 
 /// Creates a resource from this script, with these parameters.
 fn script_resource(dir: &TestDir, text: &str, parameters: &[(&str, &str)]) -> Box<dyn Kind> {
@@ -141,7 +142,7 @@ fn the_example_in_python_repeats_a_job_while_it_is_online() {
             repeat.start(&mut ignore_progress).unwrap();
             repeat.start(&mut ignore_progress).unwrap();
             repeat.check(true).unwrap();
-            until("it has run twice", || dir.read("runs").len() > 1);
+            wait_until("it has run twice", || dir.read("runs").len() > 1);
             repeat.stop(&mut ignore_progress).unwrap();
             repeat.stop(&mut ignore_progress).unwrap();
             assert!(error_of(repeat.check(false)).contains("the resource is not online"));

@@ -13,13 +13,14 @@ use quorum_resources::kinds::{Kind, Place, filesystem};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::process::{Command, Stdio};
 use std::sync::mpsc::channel;
+use test_support::KilledOnDrop;
+use test_support::Scratch;
 
 /// An empty loop device, a mount point, and a disk that can be reserved.
 struct World {
-    dir: PathBuf,
+    dir: Scratch,
     device: String,
     others: Vec<String>,
     /// A lock that keeps other tests from starting a process in a new mount namespace. The new
@@ -29,17 +30,12 @@ struct World {
 
 impl World {
     fn new() -> Option<Self> {
-        static NEXT_DIR_NUMBER: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT_DIR_NUMBER.fetch_add(1, Ordering::Relaxed);
-        let name = format!("quorum-kinds-disk-{}-{number}", std::process::id());
-        let dir = std::env::temp_dir().join(name);
-        fs::create_dir(&dir).unwrap();
+        let dir = Scratch::dir();
         let exclusive = test_support::lock_for_mounting();
         let has_mkfs = run("mkfs.ext4", &["-V"]).is_some();
         let device = has_mkfs.then(|| loop_device(&dir.join("image")));
         let Some(device) = device.flatten() else {
             test_support::skip("it needs root, a loop device and mkfs.ext4");
-            fs::remove_dir_all(dir).unwrap();
             return None;
         };
         Some(Self {
@@ -105,7 +101,7 @@ impl World {
 }
 
 /// A process that keeps a directory in use as its working directory, until this value is dropped.
-struct Occupant(Child);
+struct Occupant(KilledOnDrop);
 
 impl Occupant {
     /// Starts the process through the wrapper command `by`, such as `unshare` with its arguments.
@@ -123,7 +119,7 @@ impl Occupant {
             assert!(child.try_wait().unwrap().is_none(), "sleep did not start");
             std::thread::sleep(std::time::Duration::from_millis(1));
         }
-        Self(child)
+        Self(KilledOnDrop(child))
     }
 
     fn is_alive(&mut self) -> bool {
@@ -136,13 +132,6 @@ impl Occupant {
     }
 }
 
-impl Drop for Occupant {
-    fn drop(&mut self) {
-        let _gone = self.0.kill();
-        let _status = self.0.wait();
-    }
-}
-
 impl Drop for World {
     fn drop(&mut self) {
         for at in ["srv/web/below", "srv/web", "other-srv"] {
@@ -152,7 +141,6 @@ impl Drop for World {
         for device in self.others.iter().chain([&self.device]) {
             let _gone = run("losetup", &["--detach", device]);
         }
-        let _gone = fs::remove_dir_all(&self.dir);
     }
 }
 

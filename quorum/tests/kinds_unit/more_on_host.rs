@@ -3,7 +3,7 @@
 
 use super::on_host::{
     HEARTBEAT_UNIT, adopt_service, install_unit, is_frozen, read_command_log, read_heartbeats,
-    service_resource, shared_path, start, systemctl, until, wait_for_heartbeat,
+    service_resource, shared_path, start, systemctl, wait_for_heartbeat,
 };
 use quorum_resources::kinds::handed_on::detect_on_this_node;
 use quorum_resources::kinds::unit::{release, stop_stray_service};
@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use test_support::wait_until;
 
 fn is_active(unit: &str) -> bool {
     systemctl(&["is-active", unit]) == "active"
@@ -68,8 +69,8 @@ fn member_units_of_a_service_are_watched_and_frozen() {
     );
 
     kill(&process);
-    until("its end is noticed", || service.check(false).is_err());
-    until("it has failed", || {
+    wait_until("its end is noticed", || service.check(false).is_err());
+    wait_until("it has failed", || {
         systemctl(&["is-active", "part@1"]) == "failed"
     });
     let why = service.check(false).unwrap_err().to_string();
@@ -98,7 +99,7 @@ fn member_units_of_a_service_are_watched_and_frozen() {
     in_monitor.silence().unwrap();
     in_monitor.clear().unwrap();
     assert_eq!(read_command_log(), ended);
-    until("the whole has ended", || !is_active("whole"));
+    wait_until("the whole has ended", || !is_active("whole"));
     assert!(is_frozen());
     start(&mut *service);
     wait_for_heartbeat();
@@ -170,7 +171,7 @@ fn scopes_of_a_service_are_frozen_with_it() {
     start(&mut *service);
     let both_beat = || {
         let before = read_heartbeats().len();
-        until("both beat", || {
+        wait_until("both beat", || {
             let new = read_heartbeats().split_off(before);
             ["one", "two"]
                 .iter()
@@ -239,7 +240,7 @@ fn socket_activated_service_listens_only_where_its_group_runs() {
     start(&mut *service);
     service.check(false).unwrap();
     service_resource("asked").clear().unwrap();
-    until("its socket is gone, too", || !is_active("asked.socket"));
+    wait_until("its socket is gone, too", || !is_active("asked.socket"));
     release("asked").unwrap();
 }
 
@@ -281,7 +282,7 @@ fn a_service_that_is_only_an_init_script_becomes_a_resource() {
     service.check(true).unwrap();
     let process = fs::read_to_string("/run/oldd.pid").unwrap();
     kill(process.trim());
-    until("its end is noticed", || service.check(false).is_err());
+    wait_until("its end is noticed", || service.check(false).is_err());
     // systemd considers the service started until a forced cleanup of the resource.
     service.clear().unwrap();
     start(&mut *service);
@@ -324,7 +325,7 @@ fn systemd_never_restarts_an_adopted_service() {
     let mut service = service_resource("ends");
     start(&mut *service);
     fs::write(shared_path("end"), "").unwrap();
-    until("its end is noticed", || service.check(false).is_err());
+    wait_until("its end is noticed", || service.check(false).is_err());
     assert_eq!(systemctl(&["show", "-P", "NRestarts", "ends"]), "0");
     assert_eq!(read_command_log(), "begins\n");
 
@@ -368,7 +369,7 @@ fn service_keeps_running_while_systemd_is_unreachable() {
     // While D-Bus is down, health checks look at the service's processes instead, and a start has
     // to wait.
     kill(&process);
-    until("its end is noticed", || service.check(false).is_err());
+    wait_until("its end is noticed", || service.check(false).is_err());
     let starter = std::thread::spawn(|| service_resource("beats").start(&mut |_| {}));
     std::thread::sleep(std::time::Duration::from_millis(500));
     assert!(!starter.is_finished());

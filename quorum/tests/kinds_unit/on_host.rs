@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
+use test_support::wait_until;
 
 /// The environment variable that names the directory in which services write.
 pub(crate) const SHARED_DIR_ENV: &str = "QUORUM_TEST_SHARED";
@@ -62,19 +63,9 @@ pub(super) fn read_heartbeats() -> Vec<String> {
     text.lines().map(str::to_owned).collect()
 }
 
-pub(super) fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    for _ in 0..3000 {
-        if holds() {
-            return;
-        }
-        sleep(Duration::from_millis(10));
-    }
-    panic!("this never happens: {what}");
-}
-
 pub(super) fn wait_for_heartbeat() {
     let before = read_heartbeats().len();
-    until("it beats", || read_heartbeats().len() > before + 2);
+    wait_until("it beats", || read_heartbeats().len() > before + 2);
 }
 
 /// Returns whether the service is frozen. It counts as frozen if it writes nothing while other
@@ -137,8 +128,8 @@ fn only_the_cluster_starts_an_adopted_service() {
         .args(["-KILL", &process])
         .status()
         .unwrap();
-    until("its end is noticed", || service.check(false).is_err());
-    until("it has failed", || {
+    wait_until("its end is noticed", || service.check(false).is_err());
+    wait_until("it has failed", || {
         systemctl(&["is-active", "beats@sales"]) == "failed"
     });
     let why = service.check(false).unwrap_err().to_string();
@@ -220,7 +211,7 @@ fn systemd_runs_no_command_for_a_frozen_service_and_waits_for_none() {
     start(&mut *service);
     wait_for_heartbeat();
     service.clear().unwrap();
-    until("it has ended", || {
+    wait_until("it has ended", || {
         systemctl(&["is-active", "beats"]) == "failed"
     });
     assert_eq!(read_command_log(), "reload\nstop\nstop-post\n");
@@ -237,7 +228,7 @@ const TWO_STEP_UNIT: &str = "[Service]\n\
 fn service_frozen_during_its_start_never_runs() {
     install_unit("beats.service", TWO_STEP_UNIT);
     let starter = std::thread::spawn(|| service_resource("beats").start(&mut |_| {}));
-    until("it begins", || read_command_log() == "begins\n");
+    wait_until("it begins", || read_command_log() == "begins\n");
     let mut service = service_resource("beats");
     service.silence().unwrap();
     fs::write(shared_path("go-on"), "").unwrap();
@@ -245,7 +236,7 @@ fn service_frozen_during_its_start_never_runs() {
     assert_systemd_responds();
     service.clear().unwrap();
     starter.join().unwrap().unwrap_err();
-    until("it has ended", || {
+    wait_until("it has ended", || {
         ["inactive", "failed"].contains(&systemctl(&["is-active", "beats"]).as_str())
     });
     assert_eq!(read_heartbeats(), [""; 0]);
@@ -367,7 +358,7 @@ fn frozen_service_runs_no_code_however_it_is_stopped() {
         assert!(is_frozen());
         assert_eq!(read_heartbeats().len(), before);
         service.clear().unwrap();
-        until("it has ended", || {
+        wait_until("it has ended", || {
             systemctl(&["is-active", "beats"]) != "active"
         });
     }
@@ -489,7 +480,7 @@ fn service_stays_frozen_without_a_new_thread() {
     silence_without_threads(&mut *service);
     let before = read_heartbeats().len();
     systemctl(&["kill", "beats"]);
-    until("a scan has killed it", || {
+    wait_until("a scan has killed it", || {
         systemctl(&["is-active", "beats"]) != "active"
     });
     assert_eq!(read_heartbeats().len(), before);

@@ -2,12 +2,13 @@
 
 use super::on_host::{
     install_unit, is_frozen, read_command_log, read_heartbeats, silence_without_threads, start,
-    systemctl, until, wait_for_heartbeat,
+    systemctl, wait_for_heartbeat,
 };
 use quorum_resources::kinds::unit::{TimerUnits, release, stop_stray_service};
 use quorum_resources::kinds::{Kind, Place, last_run_s, open};
 use std::fs::{self, File};
 use std::time::{Duration, SystemTime};
+use test_support::wait_until;
 
 const SHORT_JOB: &str =
     "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'echo $$$$ >>SHARED/beats'\n";
@@ -46,7 +47,7 @@ fn property(unit: &str, name: &str) -> String {
 }
 
 fn wait_for_refused_run() {
-    until("systemd refuses a run", || {
+    wait_until("systemd refuses a run", || {
         property("report", "AssertTimestampMonotonic") != "0"
             && property("report", "AssertResult") == "no"
     });
@@ -112,7 +113,7 @@ fn running_job_freezes_and_stops_with_its_group() {
     monitor.silence().unwrap();
     let before = read_heartbeats();
     open(place()).unwrap().clear().unwrap();
-    until("both have stopped", || {
+    wait_until("both have stopped", || {
         systemctl(&["is-active", "report.timer", "report"]) == "inactive\nfailed"
     });
     assert_eq!(
@@ -134,7 +135,7 @@ fn run_that_is_due_during_a_freeze_follows_the_thaw() {
     timer.restore().unwrap();
     for _ in 0..3 {
         timer.check(false).unwrap();
-        until("the run is over", || property("report", "Job").is_empty());
+        wait_until("the run is over", || property("report", "Job").is_empty());
         assert_eq!(read_heartbeats().len(), 1);
     }
 }
@@ -158,10 +159,10 @@ fn assert_late_job_is_frozen(silence: fn(&mut dyn Kind)) {
     let mut timer = started_timer("OnActiveSec=1h", ENDLESS_JOB);
     silence(&mut *timer);
     systemctl(&["start", "--no-block", "report"]);
-    until("the job has started", || {
+    wait_until("the job has started", || {
         property("report", "ActiveState") != "inactive"
     });
-    until("the job is frozen", is_frozen);
+    wait_until("the job is frozen", is_frozen);
     assert!(is_frozen());
 }
 
@@ -195,7 +196,7 @@ fn persistent_timer_runs_only_what_the_cluster_has_missed() {
     assert!(is_frozen() && read_heartbeats().is_empty());
     timer.stop(&mut |_| {}).unwrap();
     let _timer = start_with_record(now_s - 400 * 24 * 3600);
-    until("the missed run", || read_heartbeats().len() == 1);
+    wait_until("the missed run", || read_heartbeats().len() == 1);
     assert!(last_run_s("report.timer").unwrap() >= now_s);
 }
 
@@ -214,7 +215,7 @@ fn timer_must_name_its_service_and_outlives_a_failed_run() {
     place.parameters.insert("service".into(), "backup".into());
     let mut timer = open(place).unwrap();
     start(&mut *timer);
-    until("the failure is shown", || {
+    wait_until("the failure is shown", || {
         timer.check(false).unwrap();
         timer
             .remark()

@@ -3,12 +3,13 @@
 //! The release wrote these files, so they must never be regenerated.
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::channel;
 use std::time::Duration;
+use test_support::Scratch;
 
 /// Unpacks `image` into the file `image` of a new directory, and runs the example there.
 fn assert_first_line(image: &str, example: &str, arguments: &[&str], expected: &str) {
@@ -16,8 +17,7 @@ fn assert_first_line(image: &str, example: &str, arguments: &[&str], expected: &
     if !program.exists() {
         return test_support::skip("the example is not built; `cargo test --workspace` builds it");
     }
-    let dir = std::env::temp_dir().join(format!("released-{example}-{}", std::process::id()));
-    fs::create_dir_all(&dir).unwrap();
+    let dir = Scratch::dir();
     let images = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
     let file = File::create(dir.join("image")).unwrap();
     let unpacked = Command::new("zcat")
@@ -42,7 +42,6 @@ fn assert_first_line(image: &str, example: &str, arguments: &[&str], expected: &
     let first = lines.recv_timeout(Duration::from_secs(60));
     child.kill().unwrap();
     child.wait().unwrap();
-    fs::remove_dir_all(dir).unwrap();
     let first = first.unwrap().unwrap();
     assert!(first.starts_with(expected), "{first}");
 }

@@ -1,6 +1,6 @@
 //! Administration over a Unix socket.
 
-use super::{Recorder, TestDir};
+use super::Recorder;
 use nix::sys::stat::{Mode, SFlag, mknod};
 use quorum::service::requests::{GetEvents, MoveGroup, ReleaseGroup, StartGroup};
 use quorum_api::admin::{AdminClient, AdminError, Outcome, Problem};
@@ -13,6 +13,7 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
+use test_support::Scratch;
 
 const TIMEOUT: Duration = super::TIMEOUT;
 
@@ -20,7 +21,7 @@ struct Service {
     _server: AdminServer,
     client: AdminClient,
     socket: PathBuf,
-    _dir: TestDir,
+    _dir: Scratch,
 }
 
 fn settings(socket: PathBuf) -> AdminSettings {
@@ -33,8 +34,8 @@ fn settings(socket: PathBuf) -> AdminSettings {
 
 impl Service {
     fn new(on_ask: impl Fn(Ask) + Send + Sync + 'static) -> Self {
-        let dir = TestDir::new();
-        let socket = dir.path().join("run/admin.sock");
+        let dir = Scratch::dir();
+        let socket = dir.join("run/admin.sock");
         let server = AdminServer::start(settings(socket.clone()), on_ask).unwrap();
         Self {
             _server: server,
@@ -202,8 +203,8 @@ fn stream_delivers_each_document_and_ends_with_its_reader() {
 
 #[test]
 fn client_reports_a_missing_service_and_a_stale_socket_is_replaced() {
-    let dir = TestDir::new();
-    let socket = dir.path().join("admin.sock");
+    let dir = Scratch::dir();
+    let socket = dir.join("admin.sock");
     let client = AdminClient::new(&socket);
     let not_running = || {
         let error = client.get::<Value>("/status", &[], TIMEOUT).unwrap_err();
@@ -316,8 +317,8 @@ fn idle_connections_of_another_user_leave_room_for_operators() {
     if !nix::unistd::geteuid().is_root() {
         return test_support::skip("it needs root to become another user");
     }
-    let dir = TestDir::new();
-    let socket = dir.path().join("admin.sock");
+    let dir = Scratch::dir();
+    let socket = dir.join("admin.sock");
     let settings = AdminSettings {
         mode: 0o666,
         ..settings(socket.clone())

@@ -19,41 +19,15 @@ mod records;
 mod store;
 
 use quorum_net::identity::Identity;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
+use test_support::Scratch;
 
 /// A timeout longer than anything takes on the slowest host.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A temporary directory that is removed when the test ends.
-struct TestDir(PathBuf);
-
-impl TestDir {
-    fn new() -> Self {
-        static NEXT_DIR_NUMBER: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT_DIR_NUMBER.fetch_add(1, Ordering::Relaxed);
-        let name = format!("quorum-service-{}-{number}", std::process::id());
-        let path = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&path).unwrap();
-        Self(path)
-    }
-
-    fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for TestDir {
-    fn drop(&mut self) {
-        let _best_effort = std::fs::remove_dir_all(&self.0);
-    }
-}
-
 fn new_identity() -> Arc<Identity> {
-    let dir = TestDir::new();
-    Arc::new(Identity::open_or_make(dir.path()).unwrap())
+    Arc::new(Identity::open_or_make(&Scratch::dir()).unwrap())
 }
 
 /// Collects the events that a callback receives, so that a test can wait for them.

@@ -1,10 +1,11 @@
 //! Tests of the database replica on a node's disk.
 
-use super::{Recorder, TestDir};
+use super::Recorder;
 use quorum_core::database::{Database, Effect, Transaction, TransactionPayload, Value};
 use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
 use quorum_core::update::Record;
 use quorum_service::base::store::{Store, StoreNotice, StoreWriter};
+use test_support::Scratch;
 
 const CLUSTER: ClusterId = ClusterId([7; 16]);
 
@@ -46,14 +47,14 @@ fn apply_and_store(store: &mut Store, database: &mut Database, cluster: ClusterI
     }
 }
 
-fn open(dir: &TestDir) -> (Store, Database, Vec<StoreNotice>) {
-    let (store, replica, notices) = Store::open(dir.path(), Some(CLUSTER)).unwrap();
+fn open(dir: &Scratch) -> (Store, Database, Vec<StoreNotice>) {
+    let (store, replica, notices) = Store::open(dir, Some(CLUSTER)).unwrap();
     (store, replica.database().clone(), notices)
 }
 
 #[test]
 fn replica_survives_repeated_restarts() {
-    let dir = TestDir::new();
+    let dir = Scratch::dir();
     for _ in 0..3 {
         let (mut store, mut database, notices) = open(&dir);
         assert_eq!(notices, []);
@@ -66,23 +67,23 @@ fn replica_survives_repeated_restarts() {
 
 #[test]
 fn file_stays_bounded_over_many_transactions() {
-    let dir = TestDir::new();
+    let dir = Scratch::dir();
     let (mut store, mut database, _) = open(&dir);
     let long = "x".repeat(60_000);
     for _ in 0..100 {
         apply_and_store(&mut store, &mut database, CLUSTER, &[&long]);
     }
-    let file = std::fs::metadata(dir.path().join("database")).unwrap();
+    let file = std::fs::metadata(dir.join("database")).unwrap();
     assert!(file.len() < 5 * 1024 * 1024, "{}", file.len());
     assert_eq!(open(&dir).1, database);
 }
 
 #[test]
 fn torn_last_record_is_ignored() {
-    let dir = TestDir::new();
+    let dir = Scratch::dir();
     let (mut store, mut database, _) = open(&dir);
     apply_and_store(&mut store, &mut database, CLUSTER, &["one", "two"]);
-    let path = dir.path().join("database");
+    let path = dir.join("database");
     let whole = std::fs::read(&path).unwrap();
     apply_and_store(&mut store, &mut database, CLUSTER, &["three"]);
     let longer = std::fs::read(&path).unwrap();
@@ -95,12 +96,12 @@ fn torn_last_record_is_ignored() {
 
 #[test]
 fn damaged_replica_is_set_aside_and_the_previous_one_is_used() {
-    let dir = TestDir::new();
+    let dir = Scratch::dir();
     let (mut store, mut database, _) = open(&dir);
     apply_and_store(&mut store, &mut database, CLUSTER, &["one"]);
     store.replace(&database).unwrap();
     apply_and_store(&mut store, &mut database, CLUSTER, &["two"]);
-    let path = dir.path().join("database");
+    let path = dir.join("database");
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[30] ^= 1;
     std::fs::write(&path, &bytes).unwrap();
@@ -118,11 +119,11 @@ fn damaged_replica_is_set_aside_and_the_previous_one_is_used() {
 
 #[test]
 fn replica_of_another_cluster_or_a_later_version_is_set_aside() {
-    let dir = TestDir::new();
-    let (mut store, replica, _) = Store::open(dir.path(), None).unwrap();
+    let dir = Scratch::dir();
+    let (mut store, replica, _) = Store::open(&dir, None).unwrap();
     let mut database = replica.database().clone();
     apply_and_store(&mut store, &mut database, ClusterId([8; 16]), &["foreign"]);
-    let path = dir.path().join("database");
+    let path = dir.join("database");
     for (bytes, word) in [
         (std::fs::read(&path).unwrap(), "belongs to cluster 0808"),
         (b"qctldb 2\nwhatever".to_vec(), "newer version"),
@@ -142,12 +143,12 @@ fn replica_of_another_cluster_or_a_later_version_is_set_aside() {
 
 #[test]
 fn full_file_system_is_reported_and_loses_nothing() {
-    let dir = TestDir::new();
+    let dir = Scratch::dir();
     let (mut store, mut database, _) = open(&dir);
     apply_and_store(&mut store, &mut database, CLUSTER, &["one"]);
     drop(store);
     // Every write to this path fails with "no space left on device".
-    let new = dir.path().join("database.new");
+    let new = dir.join("database.new");
     std::os::unix::fs::symlink("/dev/full", &new).unwrap();
     let (store, same, _) = open(&dir);
     assert_eq!(same, database);
@@ -169,7 +170,7 @@ fn full_file_system_is_reported_and_loses_nothing() {
 
 #[test]
 fn writer_has_stored_everything_when_it_finishes() {
-    let dir = TestDir::new();
+    let dir = Scratch::dir();
     let (store, mut database, _) = open(&dir);
     let mut writer =
         StoreWriter::start(store, database.clone(), |notice| panic!("{notice:?}")).unwrap();
@@ -184,7 +185,7 @@ fn writer_has_stored_everything_when_it_finishes() {
 
 #[test]
 fn writer_takes_a_snapshot_in_the_middle_of_a_batch() {
-    let dir = TestDir::new();
+    let dir = Scratch::dir();
     let (store, mut database, _) = open(&dir);
     let mut writer =
         StoreWriter::start(store, database.clone(), |notice| panic!("{notice:?}")).unwrap();
@@ -203,13 +204,13 @@ fn writer_takes_a_snapshot_in_the_middle_of_a_batch() {
     }
     writer.finish(&database);
     assert_eq!(open(&dir).1, database);
-    let file = std::fs::metadata(dir.path().join("database")).unwrap();
+    let file = std::fs::metadata(dir.join("database")).unwrap();
     assert_eq!(file.len() / 100_000, 11, "a snapshot and the last batch");
 }
 
 #[test]
 fn diverged_replica_is_set_aside() {
-    let dir = TestDir::new();
+    let dir = Scratch::dir();
     let (mut store, mut database, _) = open(&dir);
     apply_and_store(&mut store, &mut database, CLUSTER, &["apart"]);
     let notice = store.set_aside("the cluster does not know 1.1").unwrap();
@@ -220,7 +221,7 @@ fn diverged_replica_is_set_aside() {
 
 #[test]
 fn diverged_replica_is_set_aside_although_the_queue_is_full() {
-    let dir = TestDir::new();
+    let dir = Scratch::dir();
     let (mut store, mut database, _) = open(&dir);
     let record = next_record(&database, CLUSTER, "apart");
     apply_and_store(&mut store, &mut database, CLUSTER, &["apart"]);
@@ -239,5 +240,5 @@ fn diverged_replica_is_set_aside_although_the_queue_is_full() {
     writer.set_aside("second");
     drop(resume);
     writer.finish(&Database::new());
-    assert!(dir.path().join("database.apart-2").exists());
+    assert!(dir.join("database.apart-2").exists());
 }

@@ -53,12 +53,13 @@ impl StableNames {
 #[cfg(test)]
 mod tests {
     use super::StableNames;
-    use std::fs::{create_dir_all, remove_dir_all, write};
+    use std::fs::{create_dir_all, write};
     use std::os::unix::fs::symlink;
+    use test_support::Scratch;
 
     #[test]
     fn a_map_is_named_by_its_wwid_and_never_by_its_alias() {
-        let dev = std::env::temp_dir().join(format!("scsi-names-{}", std::process::id()));
+        let dev = Scratch::vacant();
         create_dir_all(dev.join("disk/by-id")).unwrap();
         for (link, node) in [
             ("dm-name-mpatha", "dm-0"),
@@ -73,6 +74,5 @@ mod tests {
         let of = |node| names.of(dev.join(node).to_str().unwrap());
         assert!(of("dm-0").unwrap().ends_with("/dm-uuid-mpath-361"));
         assert_eq!(of("dm-1"), None);
-        remove_dir_all(&dev).unwrap();
     }
 }

@@ -585,24 +585,17 @@ mod tests {
     use crate::linux::resolve::disk_at;
     use crate::reservation::{Answer, Unsent, Verb};
     use std::fs;
-    use std::path::PathBuf;
+
     use std::time::Duration;
+    use test_support::Scratch;
 
     /// A fake host with a multipath map over `sda` and `sdb`. Only `sda` has a device node. That
     /// node is a regular file, so every command on it fails.
-    struct Tree(PathBuf);
-
-    impl Drop for Tree {
-        fn drop(&mut self) {
-            // Ignore errors: this is a temporary directory.
-            drop(fs::remove_dir_all(&self.0));
-        }
-    }
+    struct Tree(Scratch);
 
     impl Tree {
-        fn new(test: &str) -> Self {
-            let root = std::env::temp_dir().join(format!("open-{test}-{}", std::process::id()));
-            drop(fs::remove_dir_all(&root));
+        fn new() -> Self {
+            let root = Scratch::vacant();
             let tree = Self(root);
             for (address, name) in [("1:0:0:0", "sda"), ("1:0:1:0", "sdb")] {
                 fs::create_dir_all(tree.0.join(address).join("block").join(name)).unwrap();
@@ -658,7 +651,7 @@ mod tests {
 
     #[test]
     fn arbiter_opens_a_late_path_only_to_the_same_disk() {
-        let tree = Tree::new("later");
+        let tree = Tree::new();
         let mut disk = tree.open(Purpose::Arbitrate);
         let names: Vec<&str> = disk.paths.iter().map(|path| path.name.as_str()).collect();
         assert!(names[0].ends_with("/sda") && names[1].ends_with("/sdb"));
@@ -683,7 +676,7 @@ mod tests {
 
     #[test]
     fn one_shot_command_skips_a_path_without_a_node() {
-        let disk = Tree::new("left-out").open(Purpose::Verb);
+        let disk = Tree::new().open(Purpose::Verb);
         assert_eq!(disk.paths.len(), 1);
         assert!(disk.remarks[0].starts_with("a path was left out: "));
     }

@@ -13,23 +13,16 @@ use crate::wire::vpd::{
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+use test_support::Scratch;
 
 /// A fake host in a temporary directory, which is removed on drop.
 struct Tree {
-    root: PathBuf,
-}
-
-impl Drop for Tree {
-    fn drop(&mut self) {
-        // Ignore errors: this is a temporary directory.
-        drop(fs::remove_dir_all(&self.root));
-    }
+    root: Scratch,
 }
 
 impl Tree {
-    fn new(test: &str) -> Self {
-        let root = std::env::temp_dir().join(format!("sysfs-{test}-{}", std::process::id()));
-        drop(fs::remove_dir_all(&root));
+    fn new() -> Self {
+        let root = Scratch::vacant();
         let tree = Self { root };
         for dir in [
             "sys/class/block",
@@ -157,7 +150,7 @@ impl Tree {
 
 #[test]
 fn a_mount_table_that_cannot_be_read_counts_as_a_use() {
-    let tree = Tree::new("unreadable");
+    let tree = Tree::new();
     tree.add_scsi_disk(TCM_LOOP_TARGET_DIR, "2:0:1:0", "sdb", "8:16", "naa.1");
     assert_eq!(tree.usages("sdb"), [""; 0]);
     let proc = tree.roots().proc;
@@ -188,7 +181,7 @@ const TCM_LOOP_TARGET_DIR: &str = "pci0/tcm_loop_0/tcm_loop_adapter_0/host2/targ
 
 #[test]
 fn a_scsi_disk_is_found_with_its_generic_node_and_its_identity() {
-    let tree = Tree::new("scsi");
+    let tree = Tree::new();
     let device = tree.add_scsi_disk(
         TCM_LOOP_TARGET_DIR,
         "2:0:1:0",
@@ -218,7 +211,7 @@ fn a_scsi_disk_is_found_with_its_generic_node_and_its_identity() {
 
 #[test]
 fn generic_node_resolves_to_its_scsi_disk() {
-    let tree = Tree::new("generic");
+    let tree = Tree::new();
     let device = tree.add_scsi_disk(TCM_LOOP_TARGET_DIR, "2:0:1:0", "sdb", "8:16", "naa.1");
     let generic = device.join("scsi_generic/sg1");
     fs::create_dir_all(&generic).unwrap();
@@ -230,7 +223,7 @@ fn generic_node_resolves_to_its_scsi_disk() {
 
 #[test]
 fn a_partition_is_refused_and_its_disk_is_named() {
-    let tree = Tree::new("partition");
+    let tree = Tree::new();
     let device = tree.add_scsi_disk(TCM_LOOP_TARGET_DIR, "2:0:1:0", "sdb", "8:16", "naa.1");
     tree.partition(&device.join("block/sdb"), "sdb1", "8:17");
     let error = tree.classify((8, 17)).unwrap_err();
@@ -240,7 +233,7 @@ fn a_partition_is_refused_and_its_disk_is_named() {
 
 #[test]
 fn error_for_a_non_disk_names_the_device_type() {
-    let tree = Tree::new("others");
+    let tree = Tree::new();
     let cd = tree.add_scsi_disk(TCM_LOOP_TARGET_DIR, "2:0:2:0", "sr0", "11:0", "");
     fs::write(cd.join("type"), "5\n").unwrap();
     tree.block("virtual/block", "loop0", "7:0");
@@ -269,7 +262,7 @@ fn error_for_a_non_disk_names_the_device_type() {
 
 #[test]
 fn stale_node_is_reported_as_missing() {
-    let tree = Tree::new("gone");
+    let tree = Tree::new();
     assert!(matches!(
         tree.classify((8, 99)),
         Err(OpenError::NoSuchObject { .. })
@@ -317,7 +310,7 @@ fn add_two_paths(tree: &Tree) {
 
 #[test]
 fn a_multipath_map_is_known_by_its_uuid_and_names_its_paths() {
-    let tree = Tree::new("multipath");
+    let tree = Tree::new();
     add_two_paths(&tree);
     tree.add_mapped_device("dm-0", "253:0", "mpath-3600", "quorum", &["sdb", "sdc"]);
     let ResolvedDevice::Multipath { map, paths, .. } = tree.classify((253, 0)).unwrap() else {
@@ -332,7 +325,7 @@ fn a_multipath_map_is_known_by_its_uuid_and_names_its_paths() {
 
 #[test]
 fn a_map_made_by_hand_is_known_by_its_paths_to_one_lun() {
-    let tree = Tree::new("handmade");
+    let tree = Tree::new();
     add_two_paths(&tree);
     tree.add_mapped_device("dm-0", "253:0", "", "mp", &["sdb", "sdc"]);
     assert!(matches!(
@@ -343,7 +336,7 @@ fn a_map_made_by_hand_is_known_by_its_paths_to_one_lun() {
 
 #[test]
 fn other_mapped_devices_are_refused_and_the_disks_below_are_named() {
-    let tree = Tree::new("volumes");
+    let tree = Tree::new();
     let sdb = tree.add_scsi_disk(TCM_LOOP_TARGET_DIR, "2:0:1:0", "sdb", "8:16", "naa.1");
     tree.add_scsi_disk(TCM_LOOP_TARGET_DIR, "2:0:2:0", "sdc", "8:32", "naa.2");
     tree.partition(&sdb.join("block/sdb"), "sdb1", "8:17");
@@ -362,7 +355,7 @@ fn other_mapped_devices_are_refused_and_the_disks_below_are_named() {
 
 #[test]
 fn a_partition_of_a_map_names_the_map() {
-    let tree = Tree::new("kpartx");
+    let tree = Tree::new();
     add_two_paths(&tree);
     tree.add_mapped_device("dm-0", "253:0", "mpath-3600", "quorum", &["sdb", "sdc"]);
     tree.add_mapped_device("dm-1", "253:1", "part1-mpath-3600", "quorum1", &["dm-0"]);
@@ -374,7 +367,7 @@ fn a_partition_of_a_map_names_the_map() {
 
 #[test]
 fn nvme_namespace_resolves_and_controller_is_rejected() {
-    let tree = Tree::new("nvme");
+    let tree = Tree::new();
     let controller = tree.root.join("sys/devices/nvme-fabrics/ctl/nvme0");
     tree.file("sys/devices/nvme-fabrics/ctl/nvme0/model", "Linux\n");
     tree.file("sys/devices/nvme-fabrics/ctl/nvme0/serial", "cafe\n");
@@ -405,7 +398,7 @@ fn nvme_namespace_resolves_and_controller_is_rejected() {
 
 #[test]
 fn a_host_knows_its_id_under_native_multipath() {
-    let tree = Tree::new("nvme-native");
+    let tree = Tree::new();
     let namespace = tree.block("nvme-subsys0", "nvme0n1", "259:0");
     fs::write(namespace.join("nsid"), "1\n").unwrap();
     symlink(namespace.parent().unwrap(), namespace.join("device")).unwrap();
@@ -429,7 +422,7 @@ fn a_host_knows_its_id_under_native_multipath() {
 
 #[test]
 fn iscsi_nexus_has_initiator_name_and_isid() {
-    let tree = Tree::new("iscsi");
+    let tree = Tree::new();
     let session = "platform/host4/session7";
     tree.add_scsi_disk(
         &format!("{session}/target4:0:0"),
@@ -460,7 +453,7 @@ fn iscsi_nexus_has_initiator_name_and_isid() {
 
 #[test]
 fn nexus_is_unknown_without_sysfs_attributes() {
-    let tree = Tree::new("unknown");
+    let tree = Tree::new();
     tree.add_scsi_disk(TCM_LOOP_TARGET_DIR, "2:0:1:0", "sdb", "8:16", "naa.1");
     let disk = disk_of_block("sdb", &tree.roots()).unwrap();
     assert_eq!(identity::nexus_of_scsi(&disk), None);
@@ -470,14 +463,14 @@ fn nexus_is_unknown_without_sysfs_attributes() {
 
 #[test]
 fn an_unused_disk_has_no_users() {
-    let tree = Tree::new("unused");
+    let tree = Tree::new();
     tree.add_scsi_disk(TCM_LOOP_TARGET_DIR, "2:0:1:0", "sdb", "8:16", "naa.1");
     assert_eq!(tree.usages("sdb"), Vec::<String>::new());
 }
 
 #[test]
 fn partition_use_affects_its_disk_but_not_its_siblings() {
-    let tree = Tree::new("places");
+    let tree = Tree::new();
     let device = tree.add_scsi_disk(TCM_LOOP_TARGET_DIR, "2:0:1:0", "sdb", "8:16", "naa.1");
     tree.partition(&device.join("block/sdb"), "sdb1", "8:17");
     let second = device.join("block/sdb");
@@ -507,7 +500,7 @@ fn partition_use_affects_its_disk_but_not_its_siblings() {
 
 #[test]
 fn a_mounted_partition_swap_and_root_are_users() {
-    let tree = Tree::new("mounted");
+    let tree = Tree::new();
     let device = tree.add_scsi_disk(TCM_LOOP_TARGET_DIR, "2:0:1:0", "sdb", "8:16", "naa.1");
     for (name, number) in [("sdb1", "8:17"), ("sdb2", "8:18"), ("sdb3", "8:19")] {
         tree.partition(&device.join("block/sdb"), name, number);
@@ -533,7 +526,7 @@ fn a_mounted_partition_swap_and_root_are_users() {
 
 #[test]
 fn a_use_by_another_path_to_the_same_lun_counts() {
-    let tree = Tree::new("other-path");
+    let tree = Tree::new();
     add_two_paths(&tree);
     tree.file(
         "proc/self/mountinfo",
@@ -544,7 +537,7 @@ fn a_use_by_another_path_to_the_same_lun_counts() {
 
 #[test]
 fn multipath_map_is_not_a_use_but_its_holders_are() {
-    let tree = Tree::new("map-users");
+    let tree = Tree::new();
     add_two_paths(&tree);
     tree.add_mapped_device("dm-0", "253:0", "mpath-3600", "quorum", &["sdb", "sdc"]);
     assert_eq!(tree.usages("sdb"), Vec::<String>::new());
@@ -569,7 +562,7 @@ fn multipath_map_is_not_a_use_but_its_holders_are() {
 
 #[test]
 fn claimable_nodes_are_the_partitions_and_disk_or_the_map() {
-    let tree = Tree::new("claims");
+    let tree = Tree::new();
     add_two_paths(&tree);
     let disk = tree.root.join("sys/class/block/sdb");
     tree.partition(&disk.canonicalize().unwrap(), "sdb1", "8:17");
@@ -593,7 +586,7 @@ fn add_partitioned_map(tree: &Tree) {
 
 #[test]
 fn a_partition_mapping_is_a_use_only_while_it_is_used() {
-    let tree = Tree::new("mapped-users");
+    let tree = Tree::new();
     add_partitioned_map(&tree);
     assert_eq!(tree.usages("sdb"), [""; 0]);
     tree.file(
@@ -620,7 +613,7 @@ fn a_partition_mapping_is_a_use_only_while_it_is_used() {
 
 #[test]
 fn partition_mappings_are_claimable_in_place_of_their_map() {
-    let tree = Tree::new("mapped-claims");
+    let tree = Tree::new();
     add_partitioned_map(&tree);
     let roots = tree.roots();
     for block in ["sdb", "dm-0"] {
@@ -633,7 +626,7 @@ fn partition_mappings_are_claimable_in_place_of_their_map() {
 
 #[test]
 fn an_array_holds_its_disks() {
-    let tree = Tree::new("md");
+    let tree = Tree::new();
     tree.add_scsi_disk(TCM_LOOP_TARGET_DIR, "2:0:1:0", "sdb", "8:16", "naa.1");
     let md = tree.block("virtual/block", "md0", "9:0");
     fs::create_dir_all(md.join("md")).unwrap();
@@ -652,7 +645,7 @@ fn an_array_holds_its_disks() {
 
 #[test]
 fn scan_terminates_on_a_holder_cycle() {
-    let tree = Tree::new("loop");
+    let tree = Tree::new();
     tree.add_scsi_disk(TCM_LOOP_TARGET_DIR, "2:0:1:0", "sdb", "8:16", "naa.1");
     let a = tree.add_mapped_device("dm-0", "253:0", "LVM-a", "a", &["sdb"]);
     let b = tree.add_mapped_device("dm-1", "253:1", "LVM-b", "b", &["dm-0"]);
@@ -662,7 +655,7 @@ fn scan_terminates_on_a_holder_cycle() {
 
 #[test]
 fn user_space_disk_is_matched_by_wwid() {
-    let tree = Tree::new("wwid");
+    let tree = Tree::new();
     add_two_paths(&tree);
     let attached = |wwid: &str| {
         let disk = userspace_iscsi_disk(Identity {
@@ -680,7 +673,7 @@ fn user_space_disk_is_matched_by_wwid() {
 
 #[test]
 fn user_space_disk_is_matched_by_any_name_and_reports_users() {
-    let tree = Tree::new("names");
+    let tree = Tree::new();
     tree.add_scsi_disk(
         TCM_LOOP_TARGET_DIR,
         "2:0:1:0",
@@ -735,7 +728,7 @@ fn userspace_iscsi_disk(identity: Identity) -> Disk {
 
 #[test]
 fn the_list_has_every_disk_and_map_and_nothing_else() {
-    let tree = Tree::new("list");
+    let tree = Tree::new();
     add_two_paths(&tree);
     tree.block("virtual/block", "loop0", "7:0");
     tree.add_mapped_device("dm-0", "253:0", "mpath-3600", "quorum", &["sdb", "sdc"]);
@@ -774,7 +767,7 @@ fn the_list_has_every_disk_and_map_and_nothing_else() {
 
 #[test]
 fn the_effective_capabilities_are_read_and_none_are_assumed() {
-    let tree = Tree::new("capabilities");
+    let tree = Tree::new();
     assert_eq!(
         Privileges::of_this_process(&tree.roots()),
         Privileges::default()
@@ -796,7 +789,7 @@ fn the_effective_capabilities_are_read_and_none_are_assumed() {
 
 #[test]
 fn each_path_has_one_lock_name_and_a_map_has_them_all() {
-    let tree = Tree::new("locks");
+    let tree = Tree::new();
     add_two_paths(&tree);
     let names = |block: &str| {
         let disk = disk_of_block(block, &tree.roots()).unwrap();

@@ -224,10 +224,11 @@ impl Registrant {
 mod tests {
     use super::*;
     use crate::reservation::{Answer, Verb};
+    use test_support::Scratch;
 
     #[test]
     fn lio_is_reset_unless_the_victim_is_the_holder() {
-        let file = std::env::temp_dir().join(format!("scsi-lio-fence-{}", std::process::id()));
+        let file = Scratch::vacant();
         for (vendor, victim_holds, is_reset) in [
             ("LIO-ORG", false, true),
             ("LIO-ORG", true, false),

@@ -6,8 +6,8 @@ use scsi::host::session_lock::{LockError, SessionLock};
 use scsi::procedures::read_capabilities;
 use scsi::reservation::{Key, ReservationType, Support};
 use scsi::{Access, DiskError, FenceOutcome, SharedDisk};
-use std::path::PathBuf;
 use std::time::Duration;
+use test_support::Scratch;
 use test_support::cable::Cable;
 
 const A: Key = Key::new(0xa).unwrap();
@@ -17,15 +17,13 @@ const B: Key = Key::new(0xb).unwrap();
 struct Hosts {
     target: Target,
     cable: Cable,
-    dir: PathBuf,
+    dir: Scratch,
 }
 
 impl Hosts {
     fn new(faults: &str) -> Self {
         let target = Target::start(faults, "");
-        let name = format!("scsi-shared-{}-{}", std::process::id(), target.port);
-        let dir = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&dir).unwrap();
+        let dir = Scratch::dir();
         let cable = Cable::to(([127, 0, 0, 1], target.port).into()).unwrap();
         Self { target, cable, dir }
     }
@@ -44,12 +42,6 @@ impl Hosts {
 
     fn open(&self, host: &str) -> SharedDisk {
         SharedDisk::open(&self.url(), &self.access(host)).unwrap()
-    }
-}
-
-impl Drop for Hosts {
-    fn drop(&mut self) {
-        drop(std::fs::remove_dir_all(&self.dir));
     }
 }
 

@@ -11,16 +11,17 @@ use serde_json::Value;
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
+use test_support::KilledOnDrop;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A program that runs on the host.
 pub(crate) struct HostProcess {
-    process: Child,
+    process: KilledOnDrop,
     began: Instant,
     lines: Receiver<String>,
     /// The output read so far.
@@ -57,7 +58,7 @@ impl HostProcess {
             }
         });
         Ok(Self {
-            process,
+            process: KilledOnDrop(process),
             began: Instant::now(),
             lines,
             printed: String::new(),
@@ -127,13 +128,6 @@ impl HostProcess {
     fn record_line(&mut self, line: &str) {
         self.printed.push_str(line);
         self.printed.push('\n');
-    }
-}
-
-impl Drop for HostProcess {
-    fn drop(&mut self) {
-        let _gone = self.process.kill();
-        let _ended = self.process.wait();
     }
 }
 

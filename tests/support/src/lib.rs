@@ -3,13 +3,21 @@
 
 pub mod cable;
 pub mod docs;
+mod killed_on_drop;
 #[cfg(test)]
 mod layout;
+mod scratch;
+mod waiting;
+
+pub use killed_on_drop::KilledOnDrop;
+pub use scratch::Scratch;
+pub use waiting::{until, wait_until};
 
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 /// Message prefix for a failure that is only a timeout. A busy machine can cause timeouts, so
 /// `.ci/tests` may retry the test. It retries no other failure.
@@ -109,7 +117,7 @@ pub fn wait_until_stopped(pid: i32) {
         if threads.flatten().any(is_stopped) {
             return;
         }
-        std::thread::sleep(std::time::Duration::from_millis(1));
+        std::thread::sleep(Duration::from_millis(1));
     }
     panic!("{NO_PROGRESS}: process {pid} has not stopped");
 }

@@ -2,8 +2,9 @@
 
 use crate::kill_count;
 use crate::owner::Fixture;
-use crate::volume::{Kind, Volume, run, test_dir};
+use crate::volume::{Kind, Volume, run};
 use std::time::Duration;
+use test_support::Scratch;
 
 /// Creates a volume, or skips the test if that is impossible here.
 macro_rules! volume_or_skip {
@@ -33,14 +34,13 @@ fn kill_owners(fixture: &Fixture, times: u32) {
 
 #[test]
 fn records_survive_repeated_owner_kills() {
-    let dir = test_dir();
+    let dir = Scratch::dir();
     kill_owners(&Fixture::new(dir.join("q"), &dir), 2 * kill_count());
-    std::fs::remove_dir_all(dir).unwrap();
 }
 
 #[test]
 fn check_detects_a_lost_record() {
-    let dir = test_dir();
+    let dir = Scratch::dir();
     let fixture = Fixture::new(dir.join("q"), &dir);
     let owner = fixture.start_owner();
     fixture.wait_for_records(20);
@@ -55,7 +55,6 @@ fn check_detects_a_lost_record() {
             .unwrap()
             .contains("LOST: LSN 1")
     );
-    std::fs::remove_dir_all(dir).unwrap();
 }
 
 #[test]

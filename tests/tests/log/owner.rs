@@ -4,8 +4,9 @@ use qlog::storage::FileStorage;
 use qlog::{Cluster, Format};
 use std::fs::{File, OpenOptions};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
+use test_support::KilledOnDrop;
 
 const REGION_BYTES: u64 = 4 << 20;
 /// A generous timeout, because a loaded machine can take seconds instead of milliseconds.
@@ -19,7 +20,7 @@ pub(crate) struct Fixture {
 
 /// A running owner.
 pub(crate) struct RunningOwner {
-    child: Child,
+    child: KilledOnDrop,
 }
 
 impl Fixture {
@@ -48,6 +49,7 @@ impl Fixture {
             .stdout(stdout)
             .spawn()
             .unwrap();
+        let child = KilledOnDrop(child);
         RunningOwner { child }
     }
 
@@ -120,13 +122,5 @@ impl RunningOwner {
             assert!(Instant::now() < deadline, "the owner hangs");
             std::thread::sleep(Duration::from_millis(10));
         }
-    }
-}
-
-impl Drop for RunningOwner {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        drop(self.child.kill());
-        drop(self.child.wait());
     }
 }

@@ -3,7 +3,7 @@
 use nix::sched::{CloneFlags, unshare};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::{AtomicU32, Ordering};
+use test_support::Scratch;
 
 /// The file system type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -15,7 +15,7 @@ pub(crate) enum Kind {
 
 /// A file system mounted inside a per-test directory.
 pub(crate) struct Volume {
-    dir: PathBuf,
+    dir: Scratch,
     node: String,
     kind: Kind,
 }
@@ -33,16 +33,6 @@ pub(crate) fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
     Err(format!("{program} {}: {stderr}", arguments.join(" ")))
 }
 
-/// Creates a directory for one test.
-pub(crate) fn test_dir() -> PathBuf {
-    static NEXT_DIR_NUMBER: AtomicU32 = AtomicU32::new(0);
-    let number = NEXT_DIR_NUMBER.fetch_add(1, Ordering::Relaxed);
-    let name = format!("log-{}-{number}", std::process::id());
-    let dir = std::env::temp_dir().join(name);
-    std::fs::create_dir_all(&dir).unwrap();
-    dir
-}
-
 impl Volume {
     /// Creates and mounts a volume that only this thread and its children can see.
     pub(crate) fn new(kind: Kind) -> Result<Self, String> {
@@ -54,20 +44,13 @@ impl Volume {
         // failed file system.
         unshare(CloneFlags::CLONE_NEWNS).map_err(|error| format!("unshare: {error}"))?;
         run("mount", &["--make-rprivate", "/"])?;
-        let dir = test_dir();
+        let dir = Scratch::dir();
         let image = dir.join("image");
         std::fs::File::create(&image)
             .and_then(|file| file.set_len(32 << 20))
             .unwrap();
         let image = image.display().to_string();
-        let node = run("losetup", &["--find", "--show", &image]);
-        let node = match node {
-            Ok(node) => node,
-            Err(why) => {
-                drop(std::fs::remove_dir_all(&dir));
-                return Err(why);
-            }
-        };
+        let node = run("losetup", &["--find", "--show", &image])?;
         let volume = Self { dir, node, kind };
         std::fs::create_dir_all(volume.root()).unwrap();
         match kind {
@@ -140,6 +123,5 @@ impl Drop for Volume {
         // Ignore errors, since the setup may be incomplete.
         drop(run("umount", &["-l", &self.root().display().to_string()]));
         drop(run("losetup", &["--detach", &self.node]));
-        drop(std::fs::remove_dir_all(&self.dir));
     }
 }

@@ -44,6 +44,7 @@ mod tests {
     use qlog::storage::FileStorage;
     use quorum_arbiter::disk::classify::{Content, Contents};
     use std::os::unix::fs::FileExt as _;
+    use test_support::Scratch;
 
     #[test]
     fn command_for_a_partition_spares_the_rest_of_the_disk() {
@@ -67,7 +68,7 @@ mod tests {
 
     #[test]
     fn command_for_a_device_erases_every_lease_that_is_searched_for() {
-        let path = std::env::temp_dir().join(format!("qctl-erasing-{}", std::process::id()));
+        let path = Scratch::vacant();
         let file = std::fs::File::create(&path).unwrap();
         file.set_len(16 << 20).unwrap();
         for mib in 0..16 {
@@ -78,7 +79,6 @@ mod tests {
         let mut shell = std::process::Command::new("sh");
         let erased = shell.args(["-c", advice.lines().last().unwrap()]).output();
         let left = shared();
-        std::fs::remove_file(&path).unwrap();
         assert_eq!(left, None, "{erased:?}");
     }
 }

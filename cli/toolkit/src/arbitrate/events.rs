@@ -5,7 +5,7 @@
 
 use super::phrases::{
     describe_barrier, describe_disk_state, describe_holder, describe_loss, describe_registration,
-    describe_stall, describe_start, describe_stop, format_millis, key_suffix,
+    describe_stall, describe_start, describe_stop, key_suffix,
 };
 use super::record::{Holder, Registration};
 use crate::common::output::{
@@ -15,6 +15,7 @@ use crate::common::schema::{ModeName, ProfileName};
 use crate::disk::json::Key;
 use crate::log::json::Lsn;
 use anstyle::Style;
+use quorum_protocol::times::text::brief;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -94,7 +95,7 @@ events! {
         stop_time_ms: f64,
     } => {
         let (reservations, times) = describe_start(mode, profile.as_deref(), *takeover_ms);
-        let (wait, stop) = (format_millis(*challenge_wait_ms), format_millis(*self_stop_ms));
+        let (wait, stop) = (brief(*challenge_wait_ms), brief(*self_stop_ms));
         line("start", HEADING_STYLE, format!(
             "{disk} for cluster {cluster}, with {reservations} ({why})\n\
              {times}: a holder has {wait} to defend, an owner stops after {stop} without proof"
@@ -147,7 +148,7 @@ events! {
         #[schemars(range(min = 0))]
         for_ms: f64,
     } => {
-        let wait = format_millis(*for_ms);
+        let wait = brief(*for_ms);
         line("waiting", PLAIN_STYLE, match holder {
             Some(holder) => format!("{wait} for {} to defend its reservation", describe_holder(holder)),
             None => format!("{wait} in case the previous owner is still running"),
@@ -351,14 +352,14 @@ events! {
         /// How old the proof is.
         #[schemars(range(min = 0))]
         age_ms: f64,
-    } => line("unproved", WARNING_STYLE, format!("{why}; ownership of the disk was last confirmed {} ago", format_millis(*age_ms)));
+    } => line("unproved", WARNING_STYLE, format!("{why}; ownership of the disk was last confirmed {} ago", brief(*age_ms)));
 
     /// A round started late.
     Late {
         /// The delay.
         #[schemars(range(min = 0))]
         by_ms: f64,
-    } => line("late", WARNING_STYLE, format!("a reservation check started {} late: this host is too busy", format_millis(*by_ms)));
+    } => line("late", WARNING_STYLE, format!("a reservation check started {} late: this host is too busy", brief(*by_ms)));
 
     /// The disk took longer to respond than the timings allow.
     Slow {
@@ -373,8 +374,8 @@ events! {
     } => line("slow", WARNING_STYLE, format!(
         "path {path} took {} to respond, but the timings allow {}; `qctl disk check` shows \
          which profiles suit this disk",
-        format_millis(*took_ms),
-        format_millis(*allowed_ms)
+        brief(*took_ms),
+        brief(*allowed_ms)
     ));
 
     /// A waiting node has found that a step of its takeover would fail, or that it works again.
@@ -428,7 +429,7 @@ events! {
         /// Upper bound on the length of the exposure.
         #[schemars(range(min = 0))]
         at_most_ms: f64,
-    } => line("EXPOSED", ERROR_STYLE, format!("the disk was open to all hosts for at most {}", format_millis(*at_most_ms)));
+    } => line("EXPOSED", ERROR_STYLE, format!("the disk was open to all hosts for at most {}", brief(*at_most_ms)));
 
     /// This node took the disk again after a power loss.
     Retaken {
@@ -464,7 +465,7 @@ events! {
         /// How late the command returned.
         #[schemars(range(min = 0))]
         late_by_ms: f64,
-    } => line("path", PLAIN_STYLE, format!("path {path} responded {} late", format_millis(*late_by_ms)));
+    } => line("path", PLAIN_STYLE, format!("path {path} responded {} late", brief(*late_by_ms)));
 
     /// The self-stop timer fenced the owner.
     Fenced {
@@ -496,7 +497,7 @@ events! {
         timeout_ms: f64,
     } => line("watchdog", PLAIN_STYLE, format!(
         "the watchdog {path} resets this machine {} after the last successful reservation check",
-        format_millis(*timeout_ms)
+        brief(*timeout_ms)
     ));
 
     /// The watchdog could not be used.
@@ -617,7 +618,7 @@ events! {
         /// The shortest time until the next attempt.
         #[schemars(range(min = 0))]
         in_ms: f64,
-    } => line("again", HEADING_STYLE, format!("{why}; contending again in {}", format_millis(*in_ms)));
+    } => line("again", HEADING_STYLE, format!("{why}; contending again in {}", brief(*in_ms)));
 
     /// The final event.
     Ended {
@@ -631,7 +632,7 @@ events! {
     } => line("end", HEADING_STYLE, if *clean_rounds == 0 {
         format!("never became the owner; exit code {code}")
     } else {
-        let owned = format_millis(*owned_ms);
+        let owned = brief(*owned_ms);
         format!("owner for {owned}, {clean_rounds} successful reservation checks; exit code {code}")
     });
 }

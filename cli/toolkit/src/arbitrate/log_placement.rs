@@ -113,6 +113,7 @@ fn is_local_file(path: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use test_support::Scratch;
 
     #[derive(clap::Parser)]
     struct Line {
@@ -122,8 +123,7 @@ mod tests {
 
     #[test]
     fn local_file_serves_only_below_the_mount_or_beside_an_emulated_disk() {
-        let root = std::env::temp_dir().join(format!("qctl-local-log-{}", std::process::id()));
-        std::fs::create_dir_all(&root).unwrap();
+        let root = Scratch::dir();
         std::fs::write(root.join("log"), "").unwrap();
         let (dir, options) = (root.display(), scsi::disk::Options::default());
         let mut disk = scsi::disk::open(&format!("emu:{dir}/q?nexus=a"), &options).unwrap();
@@ -137,12 +137,11 @@ mod tests {
         assert!(!accepts(&disk, ""));
         assert!(!accepts(&disk, "--mount /dev/data:/srv/q"));
         assert!(accepts(&disk, &format!("--mount /dev/data:{dir}")));
-        std::fs::remove_dir_all(root).unwrap();
     }
 
     #[test]
     fn file_is_below_a_mount_point_whatever_links_lead_there() {
-        let root = std::env::temp_dir().join(format!("qctl-placement-{}", std::process::id()));
+        let root = Scratch::vacant();
         let (point, link) = (root.join("mnt"), root.join("link"));
         std::fs::create_dir_all(&point).unwrap();
         std::os::unix::fs::symlink(&point, &link).unwrap();
@@ -150,6 +149,5 @@ mod tests {
         assert!(is_below(&point.join("quorum.log"), &link));
         assert!(!is_below(&root.join("mnt2/quorum.log"), &point));
         assert!(!is_below(&point.join("../quorum.log"), &point));
-        std::fs::remove_dir_all(root).unwrap();
     }
 }

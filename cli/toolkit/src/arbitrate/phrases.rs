@@ -1,6 +1,7 @@
 //! Message fragments that several events share, and messages with several forms.
 
 use super::record::{Holder, Registration};
+use quorum_protocol::times::text::brief;
 
 /// Describes the mode's kind of reservation and the source of the timings.
 pub(super) fn describe_start(
@@ -14,7 +15,7 @@ pub(super) fn describe_start(
     };
     let times = match (profile, takeover_ms) {
         (Some(profile), _) => format!("profile {profile}"),
-        (None, Some(takeover)) => format!("takeover within {}", format_millis(takeover)),
+        (None, Some(takeover)) => format!("takeover within {}", brief(takeover)),
         (None, None) => "custom timings".to_owned(),
     };
     (reservations, times)
@@ -44,7 +45,7 @@ pub(super) fn describe_loss(holder: Option<&Holder>, again_in_ms: Option<f64>) -
         None => "to another node".to_owned(),
     };
     match again_in_ms {
-        Some(ms) if ms >= 1.0 => format!("{to}; retrying in {}", format_millis(ms)),
+        Some(ms) if ms >= 1.0 => format!("{to}; retrying in {}", brief(ms)),
         Some(_) => format!("{to}; retrying immediately"),
         None => to,
     }
@@ -77,15 +78,15 @@ pub(super) fn describe_registration(registration: &Registration) -> String {
 /// Describes a stall, attributing it to this host rather than to a peer.
 pub(super) fn describe_stall(cause: &str, by_ms: f64) -> String {
     let what = match cause {
-        "suspended" => format!("this host was suspended for {}", format_millis(by_ms)),
+        "suspended" => format!("this host was suspended for {}", brief(by_ms)),
         "late" => format!(
             "this process did not run for {}: it was suspended, or the host is too busy",
-            format_millis(by_ms)
+            brief(by_ms)
         ),
         _ => format!(
             "the wall clock was set {} by {}, which can mean that this virtual machine was paused",
             if by_ms < 0.0 { "back" } else { "forward" },
-            format_millis(by_ms.abs())
+            brief(by_ms.abs())
         ),
     };
     format!("{what}; this node will confirm that it still owns the disk before writing again")
@@ -104,15 +105,4 @@ pub(super) fn describe_barrier(by: &str) -> String {
 
 pub(super) fn key_suffix(key: Option<&str>) -> String {
     key.map(|key| format!(" (key {key})")).unwrap_or_default()
-}
-
-/// Formats milliseconds for display.
-pub(super) fn format_millis(ms: f64) -> String {
-    if ms < 10.0 {
-        format!("{ms:.1} ms")
-    } else if ms < 1000.0 {
-        format!("{ms:.0} ms")
-    } else {
-        format!("{:.1} s", ms / 1000.0)
-    }
 }

@@ -532,10 +532,10 @@ impl From<ModeArg> for Mode {
 mod tests {
     use super::*;
     use scsi::disk::{Usage, UsageKind};
+    use test_support::Scratch;
 
-    fn disk(name: &str) -> (PathBuf, Disk) {
-        let directory = std::env::temp_dir().join(format!("qctl-{name}-{}", std::process::id()));
-        std::fs::create_dir_all(&directory).unwrap();
+    fn disk() -> (Scratch, Disk) {
+        let directory = Scratch::dir();
         let url = format!("emu:{}?nexus=a", directory.join("q").display());
         let disk = scsi::disk::open(&url, &Options::default()).unwrap();
         (directory, disk)
@@ -543,7 +543,7 @@ mod tests {
 
     #[test]
     fn disk_in_use_by_this_host_is_refused_with_107() {
-        let (directory, mut disk) = disk("arbitrate-in-use");
+        let (_directory, mut disk) = disk();
         assert!(guards(None).check(&disk).is_ok());
         let mounted = UsageKind::Mounted {
             at: "/srv".to_owned(),
@@ -565,17 +565,15 @@ mod tests {
             assert!(failure.message.contains(&usage.to_string()));
             assert!(failure.next.contains(&unmount_caution("this host")));
         }
-        std::fs::remove_dir_all(directory).unwrap();
     }
 
     #[test]
     fn attached_disk_is_refused_with_107_naming_its_devices() {
-        let (directory, mut disk) = disk("arbitrate-attached");
+        let (_directory, mut disk) = disk();
         assert!(guards(None).check(&disk).is_ok());
         disk.attached = vec!["/dev/sdb".to_owned(), "/dev/sdc".to_owned()];
         let failure = refusal(guards(None).check(&disk).unwrap_err());
         assert_eq!(failure.exit, Exit::Unsafe);
         assert!(failure.message.contains("/dev/sdb, /dev/sdc"));
-        std::fs::remove_dir_all(directory).unwrap();
     }
 }

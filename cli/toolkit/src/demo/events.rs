@@ -4,6 +4,7 @@ use super::verdict::Verdict;
 use crate::common::clock::Moment;
 use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, HEALTHY_STYLE, Report};
 use crate::contest::phases::{NAMES, Phases};
+use quorum_protocol::times::text::step;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -190,21 +191,13 @@ fn write_takeover(page: &mut dyn Write, phases: &Phases) -> io::Result<()> {
     let parts: Vec<String> = NAMES
         .iter()
         .zip(phases.lengths())
-        .map(|(name, ms)| format!("{name} {}", format_ms(ms)))
+        .map(|(name, ms)| format!("{name} {}", step(ms)))
         .collect();
-    let (held, owner) = (format_ms(phases.held_ms), format_ms(phases.owner_ms));
+    let (held, owner) = (step(phases.held_ms), step(phases.owner_ms));
     writeln!(
         page,
         "{HEADING_STYLE}takeover{HEADING_STYLE:#} held after {HEADING_STYLE}{held}{HEADING_STYLE:#}, owner after \
          {HEADING_STYLE}{owner}{HEADING_STYLE:#}: {}",
         parts.join(", ")
     )
-}
-
-fn format_ms(ms: f64) -> String {
-    if ms < 10.0 {
-        format!("{ms:.1} ms")
-    } else {
-        format!("{ms:.0} ms")
-    }
 }

@@ -203,6 +203,7 @@ mod tests {
     use super::{ALIGN, find_log_range, lay_out};
     use qlog::storage::MemoryStorage;
     use std::process::Command;
+    use test_support::Scratch;
 
     const MIB: u64 = 1 << 20;
 
@@ -232,14 +233,12 @@ mod tests {
             let other = |image: &mut [u8]| image[2 * block as usize + 56] ^= 1;
             disk.alter(other);
             assert_eq!(find_log_range(&disk).unwrap(), None, "another's partition");
-            let name = format!("quorum-partitions-{}-{block}", std::process::id());
-            let file = std::env::temp_dir().join(name);
+            let file = Scratch::vacant();
             std::fs::write(&file, image).unwrap();
             let mut partx = Command::new("partx");
             partx.args(["--raw", "--noheadings", "--output=START,SECTORS,NAME,TYPE"]);
             partx.args(["--sector-size", &block.to_string()]);
             let output = partx.arg(&file).output();
-            std::fs::remove_file(&file).unwrap();
             let output = String::from_utf8(output.unwrap().stdout).unwrap();
             // In units of 512 bytes.
             let expected = "2048 131072 cluster\\x20log 8da63339-0007-60c0-c436-083ac8230908\n\

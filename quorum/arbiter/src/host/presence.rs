@@ -233,11 +233,11 @@ fn read(path: &Path) -> Option<Presence> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use test_support::Scratch;
 
     #[test]
     fn presence_is_listed_only_while_its_file_is_locked() {
-        let dir = std::env::temp_dir().join(format!("qctl-presence-{}", std::process::id()));
-        std::fs::create_dir_all(&dir).unwrap();
+        let dir = Scratch::dir();
         let left_over = dir.join("arbitrating-1.json");
         std::fs::write(
             &left_over,
@@ -257,6 +257,5 @@ mod tests {
         assert_eq!(pids, [std::process::id().cast_signed()]);
         drop(note);
         assert_eq!(list(&dir, Program::Arbitrate), []);
-        std::fs::remove_dir_all(dir).unwrap();
     }
 }

@@ -15,6 +15,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use test_support::Scratch;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const REGION_BYTES: u64 = 4 << 20;
@@ -57,9 +58,8 @@ impl Device for FaultyDevice {
 }
 
 /// Writes a log with one record, then opens it as the owner with `fault` injected into the unit.
-fn open_with(name: &str, fault: Fault) -> Result<(Lsn, Vec<Note>), qlog::OpenError> {
-    let directory = std::env::temp_dir().join(format!("qctl-lun-{}-{name}", std::process::id()));
-    std::fs::create_dir_all(&directory).unwrap();
+fn open_with(fault: Fault) -> Result<(Lsn, Vec<Note>), qlog::OpenError> {
+    let directory = Scratch::dir();
     let name = format!("emu:{}?nexus=a", directory.join("disk").display());
     let unit = Box::new(scsi::emulated::open(&name, TIMEOUT).unwrap());
     let is_faulty = Arc::new(AtomicBool::new(false));
@@ -75,7 +75,6 @@ fn open_with(name: &str, fault: Fault) -> Result<(Lsn, Vec<Note>), qlog::OpenErr
     log.unwrap().append_durable(b"acknowledged").unwrap();
     is_faulty.store(true, Ordering::Relaxed);
     let found = qlog::open(lun.unfenced(), &mut ());
-    std::fs::remove_dir_all(directory).unwrap();
     found.map(|found| (found.next_lsn(), found.notes().to_vec()))
 }
 
@@ -87,7 +86,7 @@ fn is_in_the_ring(bytes: &Range<u64>) -> bool {
 fn a_busy_unit_is_read_in_smaller_pieces() {
     let busy: Fault =
         |bytes| (bytes.end - bytes.start > 64 << 10).then_some(Err(DeviceError::TimedOut));
-    assert_eq!(open_with("busy", busy).unwrap(), (Lsn(2), Vec::new()));
+    assert_eq!(open_with(busy).unwrap(), (Lsn(2), Vec::new()));
 }
 
 #[test]
@@ -95,7 +94,7 @@ fn a_unit_that_stops_answering_leaves_the_outcome_unknown() {
     let silent: Fault = |bytes| is_in_the_ring(&bytes).then_some(Err(DeviceError::TimedOut));
     let reset: Fault = |bytes| is_in_the_ring(&bytes).then_some(Ok(Sense::RESET_OCCURRED));
     for (name, fault) in [("silent", silent), ("reset", reset)] {
-        let error = open_with(name, fault).unwrap_err();
+        let error = open_with(fault).unwrap_err();
         assert!(error.is_inconclusive(), "{name}: {error}");
     }
 }
@@ -104,7 +103,7 @@ fn a_unit_that_stops_answering_leaves_the_outcome_unknown() {
 fn an_owner_reads_around_a_medium_error() {
     let bad: Fault = |bytes| (bytes.start == 0).then_some(Ok(Sense::UNRECOVERED_READ_ERROR));
     let notes = vec![Note::SuperblockCopy { offset: 0 }];
-    assert_eq!(open_with("bad", bad).unwrap(), (Lsn(2), notes));
+    assert_eq!(open_with(bad).unwrap(), (Lsn(2), notes));
 }
 
 /// Opens an emulated unit with a fault schedule.

@@ -24,10 +24,7 @@ impl Writer {
         let previous = self.replica.position();
         Transaction {
             cluster: CLUSTER,
-            position: Position {
-                place: previous.place + 1,
-                ..previous
-            },
+            position: previous.next(),
             previous,
             at_ms: 0,
             owner: NodeNumber(1),

@@ -1,7 +1,7 @@
 //! A database transaction, as stored in the log and applied by every node.
 
 use super::{Key, Refusal, Value};
-use crate::ids::{ClusterId, NodeNumber, Position, RequestId};
+use crate::ids::{ClusterId, Epoch, NodeNumber, Position, RequestId};
 use minicbor::{Decode, Encode};
 
 /// A change with its requester, reason and effects.
@@ -109,6 +109,22 @@ impl Effect {
 impl Transaction {
     /// Maximum encoded size of a transaction in bytes, so that it fits into one log record.
     pub const BYTES_MAX: usize = 256 * 1024;
+
+    /// Returns the transaction with which node 1 begins a cluster's log, without a time or a reason.
+    #[must_use]
+    pub const fn first(cluster: ClusterId, epoch: Epoch, mark: u64, effects: Vec<Effect>) -> Self {
+        Self {
+            cluster,
+            position: Position { epoch, place: 1 },
+            previous: Position::START,
+            at_ms: 0,
+            owner: NodeNumber(1),
+            who: String::new(),
+            reason: String::new(),
+            request: None,
+            what: TransactionPayload::Epoch { mark, effects },
+        }
+    }
 
     /// Returns the transaction's effects.
     #[must_use]

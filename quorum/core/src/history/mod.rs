@@ -70,16 +70,3 @@ fn millis(span: Duration) -> Millis {
 fn elapsed(from: Millis, to: Millis) -> u64 {
     to.saturating_sub(from).try_into().unwrap_or(0)
 }
-
-/// Formats a length in milliseconds, such as `2.6 s` or `3 h 5 min`.
-#[must_use]
-pub fn span_text(ms: u64) -> String {
-    let seconds = ms / 1000;
-    match seconds {
-        0 if ms < 100 => format!("{ms} ms"),
-        0..120 => format!("{:.1} s", ms as f64 / 1000.0),
-        120..3600 => format!("{} min {} s", seconds / 60, seconds % 60),
-        3600..259_200 => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
-        _ => format!("{} days", ms / DAY_MS),
-    }
-}

@@ -2,7 +2,6 @@
 //!
 //! `membership/absence.rs` has the rules.
 
-use super::planning::next_position;
 use super::{Node, Now};
 use crate::Instant;
 use crate::database::Database;
@@ -85,7 +84,7 @@ impl Node {
         let (name, mut edit) = (&node.name, Edit::new(newest));
         let reason = match (change, durable) {
             (MarkChange::Write(limit), None) => {
-                let at = next_position(newest);
+                let at = newest.position().next();
                 AbsenceMark { at, limit }.write(&mut edit, name);
                 if node.has_disk {
                     format!("{name} is marked absent")

@@ -19,6 +19,7 @@ use super::{Message, Node, Now, Output, Request};
 use crate::change::{Verb, code};
 use crate::database::Refusal;
 use crate::ids::{Incarnation, NodeNumber};
+use crate::times::text::whole_ms;
 use crate::{Instant, wire};
 use minicbor::{Decode, Encode};
 use quorum_advice::{Step, advice};
@@ -76,10 +77,6 @@ struct SentConsent {
     age_ms: u64,
 }
 
-fn millis(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
-}
-
 impl Node {
     /// Sends a request to `owner`, which may be this node, or begins the exchange that precedes it.
     pub(super) fn send_request(
@@ -114,7 +111,7 @@ impl Node {
         let reply = Message::Clock {
             ticket,
             incarnation: self.incarnation,
-            clock_ms: millis(now.at.elapsed_since_zero()),
+            clock_ms: whole_ms(now.at.elapsed_since_zero()),
         };
         self.push(Output::Message(vec![from], reply));
     }
@@ -138,7 +135,7 @@ impl Node {
             premise: consent.premise,
             owner,
             clock_ms,
-            age_ms: millis(self.times.with_drift_margin(age)),
+            age_ms: whole_ms(self.times.with_drift_margin(age)),
         });
         let message = Message::AskConfirmed {
             ticket,

@@ -9,6 +9,7 @@ use crate::Instant;
 use crate::change::{Change, Verb};
 use crate::ids::Position;
 use crate::placement::Order;
+use crate::times::text::whole_ms;
 use crate::views::hold::{self, Countdown};
 use crate::views::{Edit, key};
 use std::time::Duration;
@@ -68,7 +69,7 @@ impl Node {
             .hold_countdown
             .filter(|one| one.since == timer.since)?;
         let left = timer.ends.saturating_since(now.at).min(logged.left);
-        let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
+        let left_ms = whole_ms(left);
         let until_ms = now.clock.wall_ms.saturating_add(left_ms);
         let is_misdated = |shown: u64| shown.abs_diff(until_ms) > DISPLAY_ERROR_MAX_MS;
         let mut edit = Edit::new(newest);

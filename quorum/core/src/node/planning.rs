@@ -5,7 +5,7 @@ use super::unstable::UnstableGroups;
 use super::{Node, Now, assignments, planner_input, profile};
 use crate::Instant;
 use crate::database::Database;
-use crate::ids::{NodeNumber, Position};
+use crate::ids::NodeNumber;
 use crate::membership;
 use crate::placement::{self, Facts, Guards, Order, Standing, State};
 use crate::views::{Group, Views};
@@ -17,15 +17,6 @@ const PLAN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of groups whose reports are looked up by name.
 const LOOKED_UP_GROUPS_MAX: usize = 512;
-
-/// Returns the position of the next transaction.
-pub(super) fn next_position(newest: &Database) -> Position {
-    let last = newest.position();
-    Position {
-        place: last.place + 1,
-        ..last
-    }
-}
 
 /// The input and the result of one planning round.
 struct Round {
@@ -100,7 +91,7 @@ impl Node {
         // Log the hand-over order before writing the hand-over marker. Otherwise no node would know
         // the successor.
         let is_logged = self.views.views.cluster.hand_over == newest.views().cluster.hand_over;
-        let successor = seen.next_disk_owner(self.planner, newest, next_position(newest));
+        let successor = seen.next_disk_owner(self.planner, newest, newest.position().next());
         if is_logged && successor.is_some() {
             self.start_hand_over();
         }
@@ -140,7 +131,7 @@ impl Node {
         }
         let seen = self.planner_input_about(now.at, views, &groups);
         let orders =
-            placement::plan_agenda(newest, &seen, next_position(newest), now.clock, &groups);
+            placement::plan_agenda(newest, &seen, newest.position().next(), now.clock, &groups);
         if self.verifies_plans {
             let expected = self.plan_full_round(now, newest).orders;
             assert_eq!(orders, expected, "the agenda lacks a group or a report");
@@ -153,7 +144,10 @@ impl Node {
     }
 
     fn plan_full_round(&self, now: Now, newest: &Database) -> Round {
-        let (seen, next) = (self.planner_input_for(now.at, None), next_position(newest));
+        let (seen, next) = (
+            self.planner_input_for(now.at, None),
+            newest.position().next(),
+        );
         Round {
             orders: seen.plan(self.planner, newest, next, now.clock),
             examined: newest.views().groups.len(),

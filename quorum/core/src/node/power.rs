@@ -1,6 +1,5 @@
 //! Connects [power fencing](crate::power) to membership, the log and the driver.
 
-use super::planning::next_position;
 use super::{Node, Now, Output};
 use crate::Instant;
 use crate::change::{Verb, code};
@@ -217,7 +216,7 @@ impl Node {
         let facts = Facts {
             now: now.at,
             wall_ms: now.clock.wall_ms,
-            next: next_position(&newest),
+            next: newest.position().next(),
             silence_within: self.silence_within(),
             node,
             noticed_within: self.times.member_loss_timeout() * 2,

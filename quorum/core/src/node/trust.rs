@@ -97,10 +97,7 @@ impl Node {
     /// must not be started.
     pub(super) fn first_startable_position(&self, present: Position) -> Position {
         if self.replica().database().views().needs_migration() {
-            return Position {
-                place: present.place + 1,
-                ..present
-            };
+            return present.next();
         }
         if self.trust.is_trusted {
             return Position::START;

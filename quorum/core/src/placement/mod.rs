@@ -142,10 +142,7 @@ fn plan_on(board: Board<'_>) -> Vec<Order> {
     };
     // The round must see the roll's entry, or it could give a group to a node that is to reboot.
     let database = database.with(&first.effects);
-    let next = Position {
-        place: next.place + 1,
-        ..next
-    };
+    let next = next.next();
     let mut orders = vec![first];
     orders.extend(
         Board::new(&database, seen, next, clock, guards)

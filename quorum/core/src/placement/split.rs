@@ -123,7 +123,7 @@ impl<'a> Split<'a> {
     /// Returns whether the node loses one of its own addresses.
     fn is_affected(&self, node: &Node) -> bool {
         self.only.is_none_or(|only| only == node.name)
-            && addresses(node).any(|address| self.network.prefix.has(address))
+            && node.ips().any(|address| self.network.prefix.has(address))
     }
 
     /// Returns whether `network` would work for the node. `None` means an unnamed network.
@@ -141,7 +141,7 @@ impl<'a> Split<'a> {
     /// the client-only networks.
     fn has_link(&self, node: &Node) -> bool {
         let views = self.database.views();
-        let own = addresses(node).map(|address| views.network_of(address));
+        let own = node.ips().map(|address| views.network_of(address));
         let networks = views.networks.values();
         let for_clients = networks.filter(|network| network.purpose == Purpose::Clients);
         let mut networks = own.chain(for_clients.map(Some));
@@ -151,18 +151,13 @@ impl<'a> Split<'a> {
     /// Returns the networks on which the node could still communicate with other nodes.
     fn working_networks(&self, node: &Node) -> Vec<Option<&'a str>> {
         let views = self.database.views();
-        let used = addresses(node).filter(|address| views.serves_cluster(*address));
+        let used = node.ips().filter(|address| views.serves_cluster(*address));
         let networks = used.map(|address| views.network_of(address));
         let working = networks.filter(|network| self.network_works_for(node, *network));
         working
             .map(|network| Some(network?.name.as_str()))
             .collect()
     }
-}
-
-fn addresses(node: &Node) -> impl Iterator<Item = IpAddr> {
-    let addresses = node.addresses.iter().filter_map(|text| text.parse().ok());
-    addresses.map(|address: SocketAddr| address.ip())
 }
 
 /// Returns the addresses of an `iscsi://` disk's portals, unless one is given by its host name.

@@ -303,11 +303,7 @@ impl Ordering {
     }
 
     fn next_position(&self) -> Position {
-        let last = self.newest.position();
-        Position {
-            place: last.place + 1,
-            ..last
-        }
+        self.newest.position().next()
     }
 
     pub(super) fn transaction(

@@ -166,7 +166,7 @@ impl Index {
 
 impl Node {
     /// Returns the node's IP addresses, without ports.
-    pub(crate) fn ips(&self) -> impl Iterator<Item = IpAddr> {
+    pub fn ips(&self) -> impl Iterator<Item = IpAddr> {
         let addresses = self.addresses.iter().filter_map(|text| text.parse().ok());
         addresses.map(|address: SocketAddr| address.ip())
     }

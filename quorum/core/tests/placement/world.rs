@@ -60,11 +60,7 @@ impl World {
 
     /// Returns the position of the next transaction.
     pub(crate) fn next_position(&self) -> Position {
-        let last = self.database.position();
-        Position {
-            place: last.place + 1,
-            ..last
-        }
+        self.database.position().next()
     }
 
     pub(crate) fn write(&mut self, what: TransactionPayload) {

@@ -9,7 +9,6 @@
 use proptest::prelude::*;
 use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
 use quorum_core::Instant;
-use quorum_core::ids::Position;
 use quorum_core::resource::{
     Assigned, Found, GroupStage, LocalAssignments, Order, ResourceUpdate, Runner, Spec, State, Unit,
 };
@@ -161,10 +160,7 @@ impl World {
 
     fn assign(&mut self) {
         let assigned = Assigned {
-            assignment: Position {
-                place: self.named.applied.place + 1,
-                ..self.named.applied
-            },
+            assignment: self.named.applied.next(),
             released: false,
             held: false,
             resources: BTreeMap::new(),

@@ -1,29 +1,13 @@
 //! Tests of which quorum disk is authoritative after a cluster recovery.
 
-use quorum_core::database::{Database, Effect, Transaction, TransactionPayload, Value};
+use quorum_core::database::{Database, Effect, Transaction, Value};
 use quorum_core::disks::recovery::history;
 use quorum_core::ids::{ClusterId, DiskSince, Epoch, NodeNumber, Position};
 use quorum_core::views::{Cluster, DiskPlace};
 
 fn database_at(epoch: u64, since: DiskSince) -> Database {
     let mut database = Database::new();
-    let first = Transaction {
-        cluster: ClusterId([1; 16]),
-        position: Position {
-            epoch: Epoch(epoch),
-            place: 1,
-        },
-        previous: Position::START,
-        at_ms: 0,
-        owner: NodeNumber(1),
-        who: String::new(),
-        reason: String::new(),
-        request: None,
-        what: TransactionPayload::Epoch {
-            mark: epoch,
-            effects: since.effects(),
-        },
-    };
+    let first = Transaction::first(ClusterId([1; 16]), Epoch(epoch), epoch, since.effects());
     database.follow(&first).expect("it is the first one");
     database
 }

@@ -16,6 +16,7 @@
 use crate::files;
 use qlog::{Cluster, Format, Storage};
 use quorum_arbiter::host::firmware_uuid;
+use quorum_host::files::ignore_missing;
 use scsi::logical_unit::{BLOCK_BYTES, LogicalUnit, Media, MediaError};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, OpenOptions};
@@ -154,10 +155,7 @@ impl DiskFile {
     ) -> io::Result<Self> {
         let new = files::with_suffix(path, "new");
         for old in [path, &new] {
-            match fs::remove_file(old) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                Ok(()) | Err(_) => {}
-            }
+            ignore_missing(fs::remove_file(old))?;
         }
         let mut options = OpenOptions::new();
         options.read(true).write(true).create_new(true).mode(0o600);
@@ -317,6 +315,7 @@ mod tests {
     use quorum_core::database::Value;
     use quorum_core::disks::encryption::NoKeys;
     use quorum_core::disks::manager::Replayed;
+    use test_support::Scratch;
 
     /// The disk of the first of two nodes, captured after a power loss. Each line has an offset and
     /// the bytes at that offset; the rest is zeros. The fixture represents what users have stored,
@@ -326,7 +325,7 @@ mod tests {
 
     #[test]
     fn a_stored_disk_opens_with_its_reservation_its_log_and_its_set() {
-        let path = std::env::temp_dir().join(format!("qctl-format-1-{}", std::process::id()));
+        let path = Scratch::vacant();
         let file = File::create(&path).unwrap();
         file.set_len(FILE_BYTES).unwrap();
         for (at, bytes) in FORMAT_1_HEX_DUMP
@@ -338,7 +337,6 @@ mod tests {
             file.write_all_at(&bytes, at).unwrap();
         }
         let opened = DiskFile::open(&path, WWID).unwrap();
-        fs::remove_file(path).unwrap();
         let OpenOutcome::Disk(disk, unit, mismatch) = opened else {
             panic!("it is taken for no disk");
         };

@@ -54,10 +54,4 @@ pub use server::Server;
 pub use summary::{ReadPurpose, open_log};
 pub use unit::{HostedUnit, Label};
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
-/// Locks a mutex, ignoring poisoning. A panic in any thread terminates the service, so a poisoned
-/// lock is never used for long.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
+use quorum_arbiter::process::threads::lock;

@@ -25,6 +25,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+use test_support::Scratch;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -32,7 +33,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const TEST_OFFSET: u64 = 62 << 20;
 
 struct World {
-    dir: PathBuf,
+    dir: Scratch,
     label: Label,
     host: Identity,
     node: Arc<Identity>,
@@ -46,7 +47,7 @@ struct World {
 impl World {
     fn new() -> Self {
         let id = ClusterId(random::bytes().unwrap());
-        let dir = std::env::temp_dir().join(format!("qctl-hosted-{id}"));
+        let dir = Scratch::vacant();
         let host = Identity::open_or_make(&dir.join("etc")).unwrap();
         let node = Arc::new(Identity::open_or_make(&dir.join("node")).unwrap());
         let member = Member {
@@ -171,12 +172,6 @@ impl World {
             reports.len() == 1 && reports[0].contains(words),
             "{reports:?}"
         );
-    }
-}
-
-impl Drop for World {
-    fn drop(&mut self) {
-        let _best_effort = fs::remove_dir_all(&self.dir);
     }
 }
 
@@ -371,26 +366,8 @@ fn slow_connection_attempt_is_reused_by_a_later_command() {
 #[test]
 fn a_host_sends_a_summary_in_place_of_its_log() {
     let mut world = World::new();
-    let transaction = Transaction {
-        cluster: world.label.id,
-        position: Position {
-            epoch: Epoch(1),
-            place: 1,
-        },
-        previous: Position::START,
-        at_ms: 0,
-        owner: NodeNumber(1),
-        who: "test".into(),
-        reason: String::new(),
-        request: None,
-        what: TransactionPayload::Epoch {
-            mark: 7,
-            effects: vec![Effect::Set(
-                "apps/big".parse().unwrap(),
-                Value::Text("x".repeat(60_000)),
-            )],
-        },
-    };
+    let big = Effect::Set("apps/big".parse().unwrap(), Value::Text("x".repeat(60_000)));
+    let transaction = Transaction::first(world.label.id, Epoch(1), 7, vec![big]);
     let mut database = Database::new();
     database.follow(&transaction).unwrap();
     let mut later = database.clone();

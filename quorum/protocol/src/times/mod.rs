@@ -30,6 +30,7 @@ pub(crate) mod cluster;
 mod profile;
 mod solve;
 mod tag_origin;
+pub mod text;
 
 pub use choice::{Choice, describe_label, from_label, longest_pause, longest_takeover};
 pub use cluster::{ClusterTimes, min_local_span};

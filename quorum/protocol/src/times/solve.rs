@@ -23,6 +23,7 @@
 //! from the same allowances. [`check_measurements`] then rejects a node whose disk or host is too
 //! slow for the resulting times.
 
+use super::text::exact;
 use super::{Inequality, Times};
 use crate::ids::Mode;
 use std::time::Duration;
@@ -79,7 +80,7 @@ pub enum Unsolvable {
     Contradiction(&'static str),
     /// The disk responds too slowly, given all the other figures.
     #[error(
-        "the disk is too slow: its round trip is {}, but the limit is {}", format_duration(*.round_trip), format_duration(*.at_most)
+        "the disk is too slow: its round trip is {}, but the limit is {}", exact(*.round_trip), exact(*.at_most)
     )]
     DiskTooSlow {
         /// The actual round trip.
@@ -89,7 +90,7 @@ pub enum Unsolvable {
     },
     /// The host's timers fire too late.
     #[error(
-        "the host is too slow: its timers fire up to {} late, but the limit is {}", format_duration(*.lateness), format_duration(*.at_most)
+        "the host is too slow: its timers fire up to {} late, but the limit is {}", exact(*.lateness), exact(*.at_most)
     )]
     HostTooLate {
         /// The actual lateness.
@@ -98,7 +99,7 @@ pub enum Unsolvable {
         at_most: Duration,
     },
     /// Stopping takes too long.
-    #[error("stopping takes {}, but the limit is {}", format_duration(*.stop_time), format_duration(*.at_most))]
+    #[error("stopping takes {}, but the limit is {}", exact(*.stop_time), exact(*.at_most))]
     StopTooSlow {
         /// The actual stop time.
         stop_time: Duration,
@@ -106,7 +107,7 @@ pub enum Unsolvable {
         at_most: Duration,
     },
     /// The takeover target is too short, and improving any single figure would not be enough.
-    #[error("the shortest takeover that these figures allow is {}", format_duration(*.least))]
+    #[error("the shortest takeover that these figures allow is {}", exact(*.least))]
     TooFast {
         /// The shortest takeover that is possible.
         least: Duration,
@@ -384,14 +385,4 @@ fn margin(span: Duration) -> Duration {
 fn ceil_to_millis(span: Duration) -> Duration {
     let millis = span.as_nanos().div_ceil(MILLISECOND.as_nanos());
     Duration::from_millis(u64::try_from(millis).unwrap_or(u64::MAX))
-}
-
-/// Formats a duration for messages.
-fn format_duration(span: Duration) -> String {
-    let micros = span.as_micros();
-    if micros < 10_000 && !micros.is_multiple_of(1000) {
-        format!("{micros} us")
-    } else {
-        format!("{} ms", micros / 1000)
-    }
 }

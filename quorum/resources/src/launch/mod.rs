@@ -182,10 +182,8 @@ impl Launch {
 
 /// Returns the paths at which a program is looked up.
 fn search_paths(program: &str) -> Vec<String> {
-    let path = env::var_os("PATH").filter(|_| !program.contains('/'));
-    env::split_paths(&path.unwrap_or_default())
-        .map(|dir| Path::new("/").join(dir).join(program).display().to_string())
-        .collect()
+    let paths = quorum_host::tools::candidates(program).into_iter();
+    paths.map(|path| path.display().to_string()).collect()
 }
 
 /// Returns whether the path has a dangling link, which may lead to a file system of the group.

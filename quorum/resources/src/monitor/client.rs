@@ -12,6 +12,7 @@ use quorum_arbiter::keeper::deadline::Deadline;
 use quorum_arbiter::keeper::{SpawnedChild, begin_session};
 use quorum_arbiter::process::threads;
 use quorum_arbiter::process::threads::ReservedThread;
+use quorum_arbiter::process::threads::lock;
 use quorum_core::Instant;
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -21,7 +22,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Write timeout, so that a stopped monitor cannot block the sender.
@@ -443,8 +444,4 @@ fn read_message(lines: &mut BufReader<UnixStream>) -> io::Result<Message> {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     Ok(serde_json::from_slice(&line)?)
-}
-
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -141,10 +141,11 @@ fn parse_line(line: &str) -> Option<Notification> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use test_support::Scratch;
 
     #[test]
     fn a_launcher_is_ready_only_after_a_successful_exec() {
-        let path = std::env::temp_dir().join(format!("qctl-notify-{}", std::process::id()));
+        let path = Scratch::vacant();
         for expected in [Notification::Ready, Notification::Failure("no".into())] {
             let mut socket = NotifySocket::open(path.clone()).unwrap();
             let launcher = UnixDatagram::unbound().unwrap();

@@ -20,6 +20,7 @@ use super::protocol::Refusal;
 use crate::kinds::Place;
 use quorum_arbiter::keeper::Cgroup;
 use quorum_arbiter::keeper::family::Family;
+use quorum_host::files::ignore_missing;
 use quorum_host::files::with_suffix;
 use scsi::host::files::{Readers, open_for, write_public};
 use serde::{Deserialize, Serialize};
@@ -96,10 +97,7 @@ impl MonitorLocations {
             .iter()
             .filter(|_| with_cgroup)
             .find_map(enter_own_cgroup);
-        match remove_file(socket) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            Ok(()) | Err(_) => {}
-        }
+        ignore_missing(remove_file(socket))?;
         // Create the socket with owner-only permissions from the start.
         let before = nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o177));
         let listener = UnixListener::bind(socket);

@@ -28,12 +28,11 @@ pub(super) fn try_siblings(common: &Path) -> std::io::Result<Vec<PathBuf>> {
 mod tests {
     use super::siblings;
     use std::path::Path;
+    use test_support::Scratch;
 
     #[test]
     fn sibling_sockets_are_found_by_name() {
-        let name = format!("quorum-siblings-{}", std::process::id());
-        let directory = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&directory).unwrap();
+        let directory = Scratch::dir();
         for name in ["monitor-1.sock", "monitors.sock", "monitor-1.note"] {
             std::fs::write(directory.join(name), "").unwrap();
         }

@@ -16,6 +16,7 @@ use quorum_arbiter::host::now;
 use quorum_arbiter::keeper::Cgroup;
 use quorum_core::Instant;
 use quorum_core::fencing::FLUSH_TIME;
+use quorum_host::files::ignore_missing;
 use scsi::host::files::create_dirs;
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -175,8 +176,8 @@ fn pin_directory(group: &str) -> PathBuf {
 }
 
 fn remove_pins(pins: &Path) -> io::Result<()> {
-    super::record::ignore_missing(fs::remove_file(pins.join(LINK)))?;
-    super::record::ignore_missing(fs::remove_dir_all(pins))
+    ignore_missing(fs::remove_file(pins.join(LINK)))?;
+    ignore_missing(fs::remove_dir_all(pins))
 }
 
 fn nanoseconds(at: Instant) -> u64 {

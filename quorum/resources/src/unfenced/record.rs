@@ -6,6 +6,7 @@ use super::gate::Gate;
 use super::mounts::{self, Volume};
 use super::servers::{self, Destination};
 use quorum_core::ids::Position;
+use quorum_host::files::ignore_missing;
 use quorum_host::files::publish;
 use quorum_host::mounts::Table;
 use scsi::host::files::{create_dirs, write_public};
@@ -242,11 +243,4 @@ fn lock(run_dir: &Path) -> io::Result<File> {
     let directory = File::open(run_dir.join(DIRECTORY))?;
     directory.lock()?;
     Ok(directory)
-}
-
-pub(super) fn ignore_missing(removal: io::Result<()>) -> io::Result<()> {
-    match removal {
-        Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
 }

@@ -5,10 +5,11 @@ use quorum_arbiter::host::now;
 use std::io::{self, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
+use test_support::Scratch;
 
 #[test]
 fn bytes_in_the_socket_of_a_dead_process_are_neither_silent_nor_drained() {
-    let run_dir = std::env::temp_dir().join(format!("qctl-unfenced-{}", std::process::id()));
+    let run_dir = Scratch::vacant();
     let (socket, assignment) = (run_dir.join("monitor.sock"), "1.5".parse().unwrap());
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = server.local_addr().unwrap();
@@ -38,5 +39,4 @@ fn bytes_in_the_socket_of_a_dead_process_are_neither_silent_nor_drained() {
     io::copy(&mut server.accept().unwrap().0, &mut io::sink()).unwrap();
     assert!(drain_all(&socket, Duration::from_mins(1)));
     assert!(is_drained(&run_dir, "web", assignment));
-    std::fs::remove_dir_all(run_dir).unwrap();
 }

@@ -198,13 +198,13 @@ pub(super) fn describe_failure(settings: &Settings, error: &io::Error) -> String
 #[cfg(test)]
 mod tests {
     use super::is_watchdog;
+    use test_support::Scratch;
 
     #[test]
     fn a_plain_file_is_not_a_watchdog() {
-        let path = std::env::temp_dir().join(format!("qctl-no-watchdog-{}", std::process::id()));
+        let path = Scratch::vacant();
         std::fs::write(&path, "").unwrap();
         let result = is_watchdog(path.to_str().unwrap());
-        std::fs::remove_file(&path).unwrap();
         assert!(!result.unwrap());
     }
 }

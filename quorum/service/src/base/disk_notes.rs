@@ -3,11 +3,13 @@
 //! Each kind of note has a file in the state directory, with one line for each disk.
 
 use quorum_arbiter::process::threads;
+use quorum_arbiter::process::threads::lock;
+use quorum_host::files::ignore_missing;
 use quorum_net::files;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// The file of the names that lead to a copy of a quorum disk without a WWID.
 pub(crate) const COPIES: &str = "disk-copies";
@@ -75,13 +77,6 @@ impl DiskNotes {
         if !lines.is_empty() {
             return files::replace(&file, 0o644, lines.join("\n").as_bytes());
         }
-        match std::fs::remove_file(&*file) {
-            Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed,
-        }
+        ignore_missing(std::fs::remove_file(&*file))
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

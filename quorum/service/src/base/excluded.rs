@@ -57,6 +57,7 @@ fn line(replica: &Database, node: &str) -> Option<String> {
 mod tests {
     use super::Excluded;
     use quorum_core::database::{Database, Effect, Value};
+    use test_support::Scratch;
 
     fn replica(key: &str, joined: &str) -> Database {
         let values = [
@@ -71,14 +72,12 @@ mod tests {
 
     #[test]
     fn a_node_is_excluded_until_it_joins_again_or_is_replaced() {
-        let dir = std::env::temp_dir().join(format!("qctl-excluded-{}", std::process::id()));
-        std::fs::create_dir_all(&dir).unwrap();
+        let dir = Scratch::dir();
         let before = replica("old", "1.5");
         Excluded::record(&dir, &before, &["b".to_owned()]).unwrap();
         // A second recovery keeps the exclusion.
         Excluded::record(&dir, &before, &[]).unwrap();
         let excluded = Excluded::load(&dir);
-        std::fs::remove_dir_all(&dir).unwrap();
         assert_eq!(Vec::from_iter(excluded.names(&before)), ["b"]);
         assert!(excluded.names(&replica("old", "2.9")).is_empty());
         assert!(excluded.names(&replica("new", "1.5")).is_empty());

@@ -8,13 +8,14 @@ use super::last_set;
 use crate::base::schedule::Wait;
 use crate::base::{Event, EventSender};
 use quorum_arbiter::host::now;
+use quorum_arbiter::process::threads::lock;
 use quorum_core::Instant;
 use quorum_core::disks::manager::LastSet;
 use quorum_core::verdict::DiskDetails;
 use quorum_net::seat::Seat;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The pause after a failed write.
@@ -93,8 +94,4 @@ impl Failure {
             retry_at: Some(now() + RETRY_AFTER),
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -183,11 +183,11 @@ fn inquire(path: &mut Path, vpd: Option<u8>, allocation_length: u16) -> Option<V
 mod tests {
     use super::{Mode, is_still};
     use scsi::disk::{Options, open};
+    use test_support::Scratch;
 
     #[test]
     fn a_kept_session_notices_another_disk_behind_its_lun() {
-        let dir = std::env::temp_dir().join(format!("qctl-swapped-{}", std::process::id()));
-        std::fs::create_dir_all(&dir).unwrap();
+        let dir = Scratch::dir();
         for mode in [Mode::Persistent, Mode::Spc2] {
             let [mut kept, other] = ["kept", "other"].map(|file| {
                 let name = format!("emu:{}/{file}?nexus=b", dir.display());
@@ -198,6 +198,5 @@ mod tests {
             kept.paths = other.paths;
             assert!(!is_still(&mut kept, &wwid, mode));
         }
-        std::fs::remove_dir_all(&dir).unwrap();
     }
 }

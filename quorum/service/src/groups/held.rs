@@ -3,10 +3,11 @@
 
 use quorum_core::SharedMap;
 use quorum_core::views::Group;
+use quorum_host::files::ignore_missing;
 use scsi::host::files::{create_dirs, write_public};
 use std::collections::BTreeSet;
 use std::fs::{read_dir, remove_file};
-use std::io::{self, ErrorKind};
+use std::io::{self};
 use std::path::PathBuf;
 
 /// A directory with one file for each of this node's groups on maintenance hold, named after the
@@ -48,10 +49,8 @@ impl HeldGroupFiles {
                 write_public(self.dir.join(name), "")?;
                 self.held.insert(name.clone());
             } else if !is_held && self.held.contains(name) {
-                match remove_file(self.dir.join(name)) {
-                    Err(why) if why.kind() != ErrorKind::NotFound => return Err(why),
-                    Ok(()) | Err(_) => self.held.remove(name),
-                };
+                ignore_missing(remove_file(self.dir.join(name)))?;
+                self.held.remove(name);
             }
         }
         self.known = groups.clone();

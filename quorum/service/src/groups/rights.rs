@@ -13,11 +13,12 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::ids::Position;
 use quorum_core::views::{Group, Views};
+use quorum_host::files::ignore_missing;
 use quorum_host::files::publish_with;
 use scsi::host::files::{Readers, create_dirs, open_for};
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
-use std::io::{self, ErrorKind};
+use std::io::{self};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
@@ -93,10 +94,7 @@ impl Rights {
             .keys()
             .filter(|name| !groups.contains_key(*name))
         {
-            match fs::remove_file(self.dir.join(gone)) {
-                Err(why) if why.kind() != ErrorKind::NotFound => return Err(why),
-                Ok(()) | Err(_) => {}
-            }
+            ignore_missing(fs::remove_file(self.dir.join(gone)))?;
         }
         self.groups.retain(|name, _| groups.contains_key(name));
         for (name, assigned) in groups {
@@ -191,10 +189,11 @@ mod tests {
     use super::Rights;
     use quorum_core::Instant;
     use std::time::Duration;
+    use test_support::Scratch;
 
     #[test]
     fn lapsed_right_is_renewed_only_with_a_current_replica() {
-        let run = std::env::temp_dir().join(format!("qctl-rights-{}", std::process::id()));
+        let run = Scratch::vacant();
         let at = |seconds| Instant::since_zero(Duration::from_secs(seconds));
         let prolonged = |now, until, is_current| {
             Rights::open(&run)
@@ -206,6 +205,5 @@ mod tests {
         assert_eq!(prolonged(2, 4, false), at(4), "without a gap");
         assert_eq!(prolonged(5, 7, false), at(4), "after a gap");
         assert_eq!(prolonged(6, 8, true), at(8));
-        std::fs::remove_dir_all(run).unwrap();
     }
 }

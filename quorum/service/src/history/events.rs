@@ -3,7 +3,8 @@
 use crate::base::Context;
 use crate::base::event_text::new_event;
 use quorum_core::database::{Effect, Transaction};
-use quorum_core::history::{Entry, Kind, Ledger, Precision, ROOT, span_text};
+use quorum_core::history::{Entry, Kind, Ledger, Precision, ROOT};
+use quorum_core::times::text::span_text;
 
 /// Logs that a local group was frozen or is no longer frozen.
 pub(super) fn log_freeze(cx: &Context, group: &str, is_frozen: bool) {

@@ -4,8 +4,10 @@ use crate::base::Context;
 use quorum_api::documents::Finding;
 use quorum_arbiter::host::now;
 use quorum_core::Instant;
-use quorum_core::history::{Latencies, LatencyLog, span_text};
+use quorum_core::history::{Latencies, LatencyLog};
 use quorum_core::ids::{Incarnation, NodeNumber};
+use quorum_core::times::text::span_text;
+use quorum_core::times::text::whole_ms;
 use quorum_core::times::{ClusterTimes, Profile};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -170,8 +172,4 @@ pub(crate) fn excesses(
 
 fn in_ms(all: Latencies) -> [u64; 3] {
     [all.timer, all.disk_round, all.heartbeat_gap].map(whole_ms)
-}
-
-fn whole_ms(span: Duration) -> u64 {
-    span.as_millis().try_into().unwrap_or(u64::MAX)
 }

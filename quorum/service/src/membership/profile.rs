@@ -12,6 +12,7 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::node::{Node, ProfileChanges, ProfileNote, ProfilePhase};
 use quorum_core::times::Profile;
+use quorum_host::files::ignore_missing;
 use quorum_net::files;
 use quorum_net::seat::{Seat, profile_of};
 use quorum_net::seat_barrier::{NOTE_BYTES_MAX as BYTES_MAX, NOTE_FILE as FILE, write_note};
@@ -55,10 +56,7 @@ impl StoredNote {
 pub(crate) fn replace_note(dir: &Path, note: Option<&StoredNote>) -> io::Result<()> {
     match note {
         Some(note) => scsi::host::files::create_dirs(dir).and_then(|()| note.write(dir)),
-        None => match std::fs::remove_file(dir.join(FILE)) {
-            Err(why) if why.kind() != io::ErrorKind::NotFound => Err(why),
-            Ok(()) | Err(_) => Ok(()),
-        },
+        None => ignore_missing(std::fs::remove_file(dir.join(FILE))),
     }
 }
 
@@ -187,11 +185,11 @@ impl ProfileDriver {
 #[cfg(test)]
 mod tests {
     use super::{FILE, ProfileNote, read_note};
+    use test_support::Scratch;
 
     #[test]
     fn the_note_of_version_0_1_6_opens_and_a_damaged_one_is_an_error() {
-        let dir = std::env::temp_dir().join(format!("qctl-profile-{}", std::process::id()));
-        std::fs::create_dir_all(&dir).unwrap();
+        let dir = Scratch::dir();
         let (cluster, image) = ("05".repeat(16), include_str!("profile-0.1.6.json"));
         assert_eq!(read_note(&dir, &cluster).unwrap(), None);
 
@@ -204,6 +202,5 @@ mod tests {
             std::fs::write(dir.join(FILE), damaged).unwrap();
             assert!(read_note(&dir, &cluster).is_err());
         }
-        std::fs::remove_dir_all(dir).unwrap();
     }
 }

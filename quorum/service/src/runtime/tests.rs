@@ -9,9 +9,9 @@ use crate::runtime::events::Input;
 use quorum_arbiter::host::node_files::Places;
 use quorum_arbiter::host::now;
 use quorum_core::change::{Change, Verb};
-use quorum_core::database::{Database, Transaction, TransactionPayload};
+use quorum_core::database::{Database, Transaction};
 use quorum_core::disks::manager::{LogJob, Slot, SlotEvent};
-use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
+use quorum_core::ids::{ClusterId, Epoch, Position};
 use quorum_core::placement::Facts;
 use quorum_core::update::Record;
 use quorum_net::identity::Identity;
@@ -19,13 +19,11 @@ use quorum_net::seat::Seat;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
+use test_support::Scratch;
+use test_support::wait_until;
 
 /// Timeout of each wait. On an idle host, nothing here takes a tenth of it.
 const TIMEOUT: Duration = Duration::from_secs(20);
-
-fn test_dir(name: &str) -> PathBuf {
-    std::env::temp_dir().join(format!("qctl-disks-{name}-{}", std::process::id()))
-}
 
 /// The only node of a new cluster, with an emulated disk.
 fn service(dir: &Path) -> Service {
@@ -51,20 +49,7 @@ fn service(dir: &Path) -> Service {
         place: 1,
     };
     let effects = Change::from(verb).validate(&Database::new(), &Facts::default(), position);
-    let first = Transaction {
-        cluster,
-        position,
-        previous: Position::START,
-        at_ms: 0,
-        owner: NodeNumber(1),
-        who: "a test".into(),
-        reason: String::new(),
-        request: None,
-        what: TransactionPayload::Epoch {
-            mark: 1,
-            effects: effects.unwrap(),
-        },
-    };
+    let first = Transaction::first(cluster, position.epoch, 1, effects.unwrap());
     let mut database = Database::new();
     let (mut store, ..) = Store::open(&places.state, Some(cluster)).unwrap();
     store.replace(&database).unwrap();
@@ -120,19 +105,11 @@ fn has_disk(service: &Service) -> bool {
     ownership.is_some_and(|ownership| ownership.check().is_ok())
 }
 
-fn wait_until(mut is_over: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !is_over() {
-        assert!(began.elapsed() < TIMEOUT, "waited in vain");
-        std::thread::sleep(Duration::from_millis(5));
-    }
-}
-
 #[test]
 fn a_disk_that_is_lost_while_its_log_is_opened_is_won_again() {
-    let dir = test_dir("lost");
+    let dir = Scratch::vacant();
     let mut service = service(&dir);
-    wait_until(|| {
+    wait_until("progress", || {
         // One event at a time, so that the log's events stay in the inbox.
         let received = service.wait();
         service.take_turn(None);
@@ -146,7 +123,7 @@ fn a_disk_that_is_lost_while_its_log_is_opened_is_won_again() {
     // Once the log is open, stop sending liveness signals to the arbiter, so that it gives up the
     // disk.
     let (mut log_events, mut others) = (Vec::new(), Vec::new());
-    wait_until(|| {
+    wait_until("progress", || {
         if log_events.is_empty() {
             disk(&service).contender.feed(false);
         }
@@ -165,21 +142,20 @@ fn a_disk_that_is_lost_while_its_log_is_opened_is_won_again() {
     }
     assert!(begins_new_epoch(&mut service), "nobody can take the disk");
     drop(service);
-    std::fs::remove_dir_all(dir).unwrap();
 }
 
 #[test]
 fn node_begins_an_epoch_if_disk_loss_and_win_arrive_together() {
-    let dir = test_dir("late");
+    let dir = Scratch::vacant();
     let mut service = service(&dir);
     assert!(begins_new_epoch(&mut service));
     // Without liveness signals from the node, the arbiter loses the disk.
-    wait_until(|| !has_disk(&service));
+    wait_until("progress", || !has_disk(&service));
     // Close the log, as an unanswered write would.
     disk(&service).writer.perform(LogJob::Close);
     // The arbiter takes the disk again. The node learns that it lost and regained the disk only
     // after its lease has expired.
-    wait_until(|| {
+    wait_until("progress", || {
         disk(&service).contender.feed(false);
         has_disk(&service) && !service.cx.node.lease().acts(now())
     });
@@ -188,12 +164,11 @@ fn node_begins_an_epoch_if_disk_loss_and_win_arrive_together() {
         "the disk is held for nothing"
     );
     drop(service);
-    std::fs::remove_dir_all(dir).unwrap();
 }
 
 #[test]
 fn a_seat_that_could_not_be_written_is_reported_and_written_later() {
-    let dir = test_dir("seat");
+    let dir = Scratch::vacant();
     let mut service = service(&dir);
     let state = service.cx.places.state.clone();
     let is_reported = |service: &Service| service.disks.seat_writer.trouble().is_some();
@@ -203,14 +178,13 @@ fn a_seat_that_could_not_be_written_is_reported_and_written_later() {
     std::fs::write(&service.cx.places.state, "").unwrap();
     service.cx.seat.wwid = Some("another disk".into());
     service.disks.write_seat(&service.cx);
-    wait_until(|| is_reported(&service));
+    wait_until("progress", || is_reported(&service));
     service.cx.places.state = state;
-    wait_until(|| {
+    wait_until("progress", || {
         step(&mut service);
         !is_reported(&service)
     });
     let seat = Seat::read(&service.cx.places.state).unwrap().unwrap();
     assert_eq!(seat.wwid.as_deref(), Some("another disk"));
     drop(service);
-    std::fs::remove_dir_all(dir).unwrap();
 }

@@ -10,7 +10,6 @@
 //!   _unit/SERVICE      for a unit or a timer; no group's name begins with an underscore
 //! ```
 
-use super::store::ignore_missing;
 use crate::base::Context;
 use crate::base::schedule::{Topics, Wait};
 use quorum_arbiter::host::node_files::Places;
@@ -20,6 +19,7 @@ use quorum_core::kinds::TypeFacts;
 use quorum_core::resource::{Spec, Unit};
 use quorum_core::secret::{SPEC_PARAMETER, SecretUse};
 use quorum_core::views::{Views, split_instance_name};
+use quorum_host::files::ignore_missing;
 use quorum_resources::kinds::unit::{TimerUnits, full_service_name};
 use scsi::host::files::create_dirs;
 use std::collections::{BTreeMap, BTreeSet};

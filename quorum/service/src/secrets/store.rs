@@ -8,11 +8,12 @@ use crate::base::EventSender;
 use crate::base::secrets::SecretValue;
 use quorum_arbiter::host::node_files::Places;
 use quorum_core::secret::{SecretId, VALUE_BYTES_MAX};
+use quorum_host::files::ignore_missing;
 use quorum_net::files;
 use quorum_net::log_keys::LogKeys;
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
-use std::io::{self, ErrorKind};
+use std::io::{self};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
@@ -118,13 +119,6 @@ pub(crate) fn erase(places: &Places) -> io::Result<()> {
     own_files(places).try_for_each(|(_, path)| fs::remove_file(path))?;
     LogKeys::erase(&places.state)?;
     ignore_missing(fs::remove_dir_all(places.delivered_secrets()))
-}
-
-pub(super) fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
-    match result {
-        Err(why) if why.kind() == ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
 }
 
 fn directory(places: &Places) -> PathBuf {

@@ -10,10 +10,11 @@ use crate::groups::copies::Replication;
 use crate::history::Recorder;
 use crate::membership::versions;
 use quorum_api::documents::{Condition, Status};
+use quorum_arbiter::process::threads::lock;
 use quorum_core::node::{Node, Now};
 use quorum_core::verdict::{self, Evidence};
 use quorum_core::views::DiskSet;
-use quorum_net::hosted::{DiskName, lock};
+use quorum_net::hosted::DiskName;
 
 /// The parts of the service that an assessment reads.
 #[derive(Clone, Copy)]

@@ -7,6 +7,7 @@ use quorum_core::fencing::{FencingMethod, FencingWait, all_storage};
 use quorum_core::node::{Node, Now};
 use quorum_core::placement::{Facts, State, Wait, tolerance};
 use quorum_core::times::ClusterTimes;
+use quorum_core::times::text::whole_ms;
 use quorum_core::verdict::{failover_time, shortfall};
 use quorum_core::views::{Group, Views};
 use std::collections::BTreeMap;
@@ -81,7 +82,7 @@ fn document(
     Fields::<GroupFencing> {
         setting: setting.to_owned(),
         method: method.map(|method| method.to_string()),
-        after_ms: method.map(|_| super::view::ms(after)),
+        after_ms: method.map(|_| whole_ms(after)),
         text,
         unfenced_storage: storage_names(node.views(), group),
         warning: shortfall(node.views(), group).map(|(what, next)| format!("{what}: {next}")),

@@ -6,6 +6,7 @@ use crate::base::node_faults::NodeFault;
 use quorum_api::documents;
 use quorum_api::extensible::Fields;
 use quorum_core::conditions::Kind;
+use quorum_core::times::text::whole_ms;
 use quorum_core::verdict::{Condition, Details, NextStep, Situation};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -58,7 +59,7 @@ fn document(condition: &Condition, steps: Vec<NextStep>) -> documents::Condition
         status: condition.status.name().to_owned(),
         severity: condition.severity.name().to_owned(),
         since: time_text(condition.since_ms.unwrap_or_default()),
-        valid_for_ms: condition.valid_for.map(super::view::ms),
+        valid_for_ms: condition.valid_for.map(whole_ms),
         machine: condition.machine.as_ref().map(|one| one.name().to_owned()),
         text: condition.text(),
         steps: steps.into_iter().map(step_document).collect(),

@@ -6,22 +6,18 @@ use crate::disks;
 use crate::groups::guests;
 use quorum_api::documents::{self, Disk, Fate, Health, HealthState, Hold, Plan, Status};
 use quorum_api::extensible::Fields;
+use quorum_arbiter::process::threads::lock;
 use quorum_core::Instant;
 use quorum_core::conditions::Severity;
 use quorum_core::membership::Role;
 use quorum_core::node::{Node, Now, hold_left};
 use quorum_core::placement::{Facts, Votes, WhatIf};
 use quorum_core::times::ClusterTimes;
+use quorum_core::times::text::whole_ms;
 use quorum_core::verdict::{self, Condition, Evidence, NodeVerdict, Onsets, Outlook, Situation};
-use quorum_net::hosted::lock;
 use quorum_net::seat::Seat;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
-
-pub(super) fn ms(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
-}
 
 /// Receives the status of one group after another.
 pub(crate) type GroupSink<'a> = &'a mut dyn FnMut(GroupStatus);
@@ -132,7 +128,7 @@ fn outline(node: &Node, seat: &Seat, now: Now, inputs: &Inputs) -> Status {
         disk: Disk {
             name: seat.disk.clone(),
             wwid: disks::wwid_of(seat, cluster),
-            proof_age_ms: inputs.proof.map(|at| ms(now.at.saturating_since(at))),
+            proof_age_ms: inputs.proof.map(|at| whole_ms(now.at.saturating_since(at))),
         },
         disks: cluster.disks.as_ref().map(|set| match owner {
             Some(_) => disks::with_damage(disks::disk_set_document(set), &evidence.conditions),
@@ -142,7 +138,7 @@ fn outline(node: &Node, seat: &Seat, now: Now, inputs: &Inputs) -> Status {
         groups: Vec::new(),
         hold: cluster.held_until_ms.map(|until| Hold {
             until: time_text(until),
-            left_ms: hold_left(node, now).map_or(0, ms),
+            left_ms: hold_left(node, now).map_or(0, whole_ms),
         }),
         health: Health::new(HealthState::Down, Vec::new()),
         fencing: BTreeMap::new(),
@@ -168,7 +164,7 @@ pub(crate) fn predict_failover(
     let is_of_node = matches!(what, WhatIf::NodeFails(_));
     let remarks = Vec::from_iter(rival_remark(&outlook));
     let fates = outlook.fates.into_iter().map(|(fate, after)| Fate {
-        after_ms: after.map(ms),
+        after_ms: after.map(whole_ms),
         why: fate.why,
         group: fate.group,
         from: fate.from,

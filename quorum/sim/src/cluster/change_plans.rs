@@ -8,7 +8,6 @@ use super::plan::pick;
 use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::{Change, NewResource, Setting, Verb};
-use quorum_core::ids::Position;
 use quorum_core::placement::{ChangeForecast, State};
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_disk_sim::clock::Clock;
@@ -153,10 +152,7 @@ fn plan(world: &World, asked: u8, verb: &Verb) -> Option<ChangeForecast> {
         node.replica().database(),
         node.facts(world.local_time(asked)),
     );
-    let next = Position {
-        place: database.position().place + 1,
-        ..database.position()
-    };
+    let next = database.position().next();
     let effects = Change::from(verb.clone()).validate(database, &seen, next);
     Some(seen.forecast_change(database, world.wall_clock(), effects.ok()?))
 }

@@ -7,7 +7,6 @@ use super::plan::pick;
 use super::sets::disk_place;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::{Change, Verb};
-use quorum_core::ids::Position;
 use quorum_core::placement::{State, Votes, WhatIf};
 use quorum_core::times::{ClusterTimes, Profile};
 use quorum_core::views::DiskSet;
@@ -202,10 +201,7 @@ fn check_pause_forecast(world: &mut World, number: u8, seed: u64) {
         node.replica().database(),
         node.facts(world.local_time(owner)),
     );
-    let next = Position {
-        place: database.position().place + 1,
-        ..database.position()
-    };
+    let next = database.position().next();
     let effects = Change::from(verb.clone()).validate(database, &seen, next);
     let what = WhatIf::Change(effects.expect("another node can take its groups"));
     let expected = forecast(world, owner, &what);

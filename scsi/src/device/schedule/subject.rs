@@ -1,6 +1,6 @@
 //! What a fault rule matches: a command, by operation code and service action, or a reset.
 
-use crate::reservation::{ResetScope, Verb};
+use crate::reservation::ResetScope;
 use crate::wire::cdb::{Cdb, Command};
 use std::fmt;
 
@@ -26,34 +26,6 @@ impl Subject {
         Self::Command {
             opcode: bytes[0],
             service_action: bytes[1] & 0x1f,
-        }
-    }
-
-    /// Returns the subject that fault rules match for this reservation operation. A read that takes
-    /// several commands counts as the first of them.
-    #[must_use]
-    pub const fn of_verb(verb: &Verb) -> Self {
-        let (opcode, service_action) = match verb {
-            Verb::TestUnitReady => (0x00, 0),
-            Verb::ReadState => (0x5e, 0x03),
-            Verb::ReadCapabilities => (0x5e, 0x02),
-            Verb::Spc2Reserve => (0x56, 0),
-            Verb::Spc2Release => (0x57, 0),
-            Verb::Register { .. } => (0x5f, 0x00),
-            Verb::Reserve { .. } => (0x5f, 0x01),
-            Verb::Release { .. } => (0x5f, 0x02),
-            Verb::Clear { .. } => (0x5f, 0x03),
-            Verb::Preempt { abort: false, .. } => (0x5f, 0x04),
-            Verb::Preempt { abort: true, .. } => (0x5f, 0x05),
-            Verb::RegisterIgnoringExisting { .. } => (0x5f, 0x06),
-            Verb::Move { .. } => (0x5f, 0x07),
-            Verb::ReplaceLost { .. } => (0x5f, 0x08),
-            Verb::ClearTaskSet => return Self::Reset(ResetScope::Lun),
-            Verb::Reset { scope, .. } => return Self::Reset(*scope),
-        };
-        Self::Command {
-            opcode,
-            service_action,
         }
     }
 }

@@ -4,8 +4,10 @@ use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::Duration;
+use test_support::KilledOnDrop;
+use test_support::Scratch;
 
 const NOBODY: u32 = 65534;
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -13,26 +15,30 @@ const PATIENCE: Duration = Duration::from_mins(1);
 /// A lock file as version 0.1.4 left it.
 struct OldLock {
     path: PathBuf,
-    holder: Option<Child>,
+    holder: Option<KilledOnDrop>,
+    _dir: Scratch,
 }
 
 impl OldLock {
-    fn new(name: &str) -> Self {
-        let dir = std::env::temp_dir().join(format!("lock-{name}-{}", std::process::id()));
-        fs::create_dir_all(&dir).unwrap();
+    fn new() -> Self {
+        let dir = Scratch::dir();
         let path = dir.join("lock");
         fs::write(&path, "4711\n").unwrap();
         fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
-        Self { path, holder: None }
+        Self {
+            path,
+            holder: None,
+            _dir: dir,
+        }
     }
 
     /// Creates one whose only locked descriptor belongs to a process of `nobody`.
-    fn held_by_nobody(name: &str, is_writable: bool) -> Option<Self> {
+    fn held_by_nobody(is_writable: bool) -> Option<Self> {
         if !nix::unistd::geteuid().is_root() {
             test_support::skip("it needs root");
             return None;
         }
-        let mut old = Self::new(name);
+        let mut old = Self::new();
         let file = File::options()
             .read(true)
             .write(is_writable)
@@ -40,7 +46,8 @@ impl OldLock {
             .unwrap();
         file.lock().unwrap();
         let mut holder = Command::new("sleep");
-        old.holder = Some(holder.arg("600").uid(NOBODY).stdin(file).spawn().unwrap());
+        holder.arg("600").uid(NOBODY).stdin(file);
+        old.holder = Some(KilledOnDrop(holder.spawn().unwrap()));
         Some(old)
     }
 
@@ -55,18 +62,9 @@ impl OldLock {
     }
 }
 
-impl Drop for OldLock {
-    fn drop(&mut self) {
-        if let Some(holder) = &mut self.holder {
-            holder.kill().and_then(|()| holder.wait()).unwrap();
-        }
-        fs::remove_dir_all(self.path.parent().unwrap()).unwrap();
-    }
-}
-
 #[test]
 fn a_free_file_of_an_earlier_release_becomes_private_and_keeps_its_inode() {
-    let old = OldLock::new("free");
+    let old = OldLock::new();
     let before = old.inode();
     let found = take(&old.path, Exclusive, PATIENCE)
         .unwrap()
@@ -77,7 +75,7 @@ fn a_free_file_of_an_earlier_release_becomes_private_and_keeps_its_inode() {
 
 #[test]
 fn a_strangers_lock_is_replaced_by_a_copy_that_excludes_others() {
-    if let Some(old) = OldLock::held_by_nobody("stranger", false) {
+    if let Some(old) = OldLock::held_by_nobody(false) {
         let held = take(&old.path, Exclusive, PATIENCE).unwrap();
         assert_eq!(std::io::read_to_string(&held).unwrap(), "4711\n");
         assert_eq!(held.metadata().unwrap().mode() & 0o777, 0o600);
@@ -87,7 +85,7 @@ fn a_strangers_lock_is_replaced_by_a_copy_that_excludes_others() {
 
 #[test]
 fn an_orphan_that_inherited_the_lock_keeps_it_and_is_named() {
-    if let Some(old) = OldLock::held_by_nobody("orphan", true) {
+    if let Some(old) = OldLock::held_by_nobody(true) {
         old.assert_stays_held();
         let pid = old.holder.as_ref().unwrap().id();
         let text = describe_holders(&old.path);
@@ -100,7 +98,7 @@ fn an_orphan_that_inherited_the_lock_keeps_it_and_is_named() {
 
 #[test]
 fn a_file_for_which_an_older_program_waits_is_not_replaced() {
-    if let Some(old) = OldLock::held_by_nobody("waiting", false) {
+    if let Some(old) = OldLock::held_by_nobody(false) {
         let _waiting = File::options().write(true).open(&old.path).unwrap();
         old.assert_stays_held();
     }
@@ -108,7 +106,7 @@ fn a_file_for_which_an_older_program_waits_is_not_replaced() {
 
 #[test]
 fn a_read_only_lock_of_the_files_owner_is_respected() {
-    let old = OldLock::new("owner");
+    let old = OldLock::new();
     let file = File::open(&old.path).unwrap();
     file.lock().unwrap();
     old.assert_stays_held();
@@ -117,7 +115,7 @@ fn a_read_only_lock_of_the_files_owner_is_respected() {
 #[test]
 fn a_writer_breaks_a_lease_without_ending_its_holder() {
     use std::os::unix::fs::OpenOptionsExt;
-    let old = OldLock::new("lease");
+    let old = OldLock::new();
     let file = File::open(&old.path).unwrap();
     // Until it calls exec, another test's child may have the descriptor that wrote the file.
     let lease = (0..100_000_000)

@@ -260,23 +260,11 @@ impl Media for FileStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn temp_path(name: &str) -> PathBuf {
-        let place = std::env::temp_dir().join(format!("qctl-store-{}-{name}", std::process::id()));
-        drop(std::fs::remove_file(&place));
-        place
-    }
-
-    fn remove(path: &Path) {
-        std::fs::remove_file(path).unwrap();
-        for suffix in ["aptpl", "serial"] {
-            drop(std::fs::remove_file(path.with_added_extension(suffix)));
-        }
-    }
+    use test_support::Scratch;
 
     #[test]
     fn a_file_keeps_its_serial_number_and_its_successor_gets_another() {
-        let path = temp_path("serial");
+        let path = Scratch::vacant();
         let serial = || FileStore::open(&path, Some(4096)).unwrap().serial();
         let first = serial().unwrap().unwrap();
         assert_eq!(serial().unwrap().unwrap(), first);
@@ -290,12 +278,11 @@ mod tests {
         assert!(serial().is_err());
         std::fs::remove_file(path.with_added_extension("serial")).unwrap();
         assert_eq!(serial().unwrap(), None);
-        remove(&path);
     }
 
     #[test]
     fn a_file_is_made_with_its_size_and_served_by_one_process() {
-        let path = temp_path("made");
+        let path = Scratch::vacant();
         assert!(matches!(
             FileStore::open(&path, None),
             Err(StoreError::Io { .. })
@@ -316,24 +303,22 @@ mod tests {
             Err(StoreError::Size { is: 4096, .. })
         ));
         assert_eq!(FileStore::open(&path, None).unwrap().blocks().unwrap(), 8);
-        remove(&path);
     }
 
     #[test]
     fn blocks_round_trip_and_reading_past_the_end_fails() {
-        let path = temp_path("blocks");
+        let path = Scratch::vacant();
         let mut store = FileStore::open(&path, Some(4096)).unwrap();
         store.write(7, &[7; 512], true).unwrap();
         let mut block = [0; 512];
         store.read(7, &mut block).unwrap();
         assert_eq!(block, [7; 512]);
         assert_eq!(store.read(8, &mut block), Err(MediaError));
-        remove(&path);
     }
 
     #[test]
     fn a_damaged_or_foreign_state_is_refused() {
-        let path = temp_path("state");
+        let path = Scratch::vacant();
         let mut store = FileStore::open(&path, Some(4096)).unwrap();
         let config = Config {
             blocks: 8,
@@ -354,6 +339,5 @@ mod tests {
         let image = unit.to_image();
         store.keep(&image[..image.len() / 2]).unwrap();
         assert!(matches!(store.unit(config), Err(StoreError::State { .. })));
-        remove(&path);
     }
 }

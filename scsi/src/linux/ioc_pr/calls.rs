@@ -123,14 +123,14 @@ impl Calls for BlockNode {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use test_support::Scratch;
 
     #[test]
     fn a_node_that_is_open_for_changes_is_not_locked() {
-        let path = std::env::temp_dir().join(format!("ioc-pr-{}", std::process::id()));
+        let path = Scratch::vacant();
         let read = File::create_new(&path).unwrap();
         let mut node = BlockNode::new(read, path.display().to_string(), false);
         assert!(node.file_for_changes().is_ok());
         assert!(File::open(&path).unwrap().try_lock().is_ok());
-        std::fs::remove_file(path).unwrap();
     }
 }

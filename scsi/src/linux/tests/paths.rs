@@ -6,8 +6,8 @@ use crate::reservation::Verb;
 use std::time::Duration;
 
 /// Returns a host whose map `dm-0` has the path `sda`, and that path's directory.
-fn host_with_map(test: &str) -> (Tree, PathBuf, NewPaths) {
-    let tree = Tree::new(test);
+fn host_with_map() -> (Tree, PathBuf, NewPaths) {
+    let tree = Tree::new();
     let device = tree.add_scsi_disk("host1", "1:0:0:0", "sda", "8:0", "naa.1");
     tree.add_mapped_device("dm-0", "253:0", "mpath-1", "q", &["sda"]);
     let roots = Roots {
@@ -20,7 +20,7 @@ fn host_with_map(test: &str) -> (Tree, PathBuf, NewPaths) {
 
 #[test]
 fn a_new_path_to_the_same_disk_is_returned_once() {
-    let (tree, _, mut watch) = host_with_map("new-paths");
+    let (tree, _, mut watch) = host_with_map();
     assert_eq!(watch.poll(&Options::default()).len(), 1);
     for (address, name, number, wwid) in [
         ("2:0:0:0", "sdb", "8:16", "naa.2"),
@@ -39,7 +39,7 @@ fn a_new_path_to_the_same_disk_is_returned_once() {
 
 #[test]
 fn a_path_follows_its_route_and_sends_nothing_while_it_is_blocked() {
-    let (tree, device, mut watch) = host_with_map("route");
+    let (tree, device, mut watch) = host_with_map();
     let mut path = watch.poll(&Options::default()).remove(0);
     let mut assert_fails_with = |words: &str| {
         let exchange = path
@@ -67,7 +67,7 @@ fn a_path_follows_its_route_and_sends_nothing_while_it_is_blocked() {
 #[cfg(feature = "initiator")]
 #[test]
 fn each_controller_of_a_namespace_is_a_path() {
-    let tree = Tree::new("controllers");
+    let tree = Tree::new();
     let head = tree.block("subsys", "nvme0n1", "259:0");
     fs::write(head.join("wwid"), "uuid.1").unwrap();
     symlink(head.parent().unwrap(), head.join("device")).unwrap();
@@ -97,7 +97,7 @@ fn each_controller_of_a_namespace_is_a_path() {
 
 #[test]
 fn a_map_is_followed_to_another_number() {
-    let (tree, _, mut watch) = host_with_map("renumbered");
+    let (tree, _, mut watch) = host_with_map();
     assert_eq!(watch.poll(&Options::default()).len(), 1);
     tree.file("sys/class/block/dm-0/dm/uuid", "mpath-2");
     tree.add_scsi_disk("host2", "2:0:0:0", "sdb", "8:16", "naa.1");
@@ -111,7 +111,7 @@ fn a_map_is_followed_to_another_number() {
 
 #[test]
 fn an_adapter_limits_transfers_by_size_and_by_segments() {
-    let (tree, device, _) = host_with_map("adapter");
+    let (tree, device, _) = host_with_map();
     let disk = resolve::disk_at(device);
     for (size, segments, kib) in [("128", "256", 128), ("32767", "26", 100)] {
         tree.file("sys/class/block/sda/queue/max_hw_sectors_kb", size);
@@ -126,7 +126,7 @@ fn an_adapter_limits_transfers_by_size_and_by_segments() {
 #[cfg(feature = "initiator")]
 #[test]
 fn a_running_device_has_the_state_of_its_port() {
-    let (tree, device, _) = host_with_map("states");
+    let (tree, device, _) = host_with_map();
     for (state, port, expected) in [
         ("running", "active/non-optimized", "[Active"),
         ("running", "unavailable", "[Unavailable"),
@@ -144,7 +144,7 @@ fn a_running_device_has_the_state_of_its_port() {
 
 #[test]
 fn an_error_a_reconnection_and_a_block_are_noticed_without_a_command() {
-    let tree = Tree::new("disturbed");
+    let tree = Tree::new();
     let path = disturbances::Disturbances::of(&tree.root.join("session3/disk"));
     for (attribute, value) in [
         ("disk/state", "running\n"),

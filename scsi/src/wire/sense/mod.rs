@@ -89,16 +89,6 @@ impl FieldPointer {
         }
     }
 
-    /// A field of the parameter list.
-    #[must_use]
-    pub const fn in_list(byte: u16, bit: Option<u8>) -> Self {
-        Self {
-            in_cdb: false,
-            byte,
-            bit,
-        }
-    }
-
     /// Parses the three SENSE KEY SPECIFIC bytes. Returns `None` if SKSV is clear.
     fn parse(specific: &[u8]) -> Option<Self> {
         bit(specific, 0, 7).then(|| Self {

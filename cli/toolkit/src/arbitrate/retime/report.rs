@@ -15,6 +15,7 @@ use qlog::Epoch;
 use quorum_arbiter::disk::classify::Contents;
 use quorum_protocol::arbitration::Mode;
 use quorum_protocol::arbitration::retime::{Goal, Survey, Task};
+use quorum_protocol::times::text::seconds;
 use quorum_protocol::times::{Choice, Times, describe_label, longest_pause, longest_takeover};
 use schemars::JsonSchema;
 use scsi::reservation::Key;
@@ -145,10 +146,6 @@ fn wait_of(times: &Times) -> Duration {
 
 fn name_of(times: &Times, goal: &Goal) -> String {
     describe_label(&times.to_bytes(), goal.mode)
-}
-
-fn seconds(span: Duration) -> String {
-    format!("{} s", (span.as_secs_f64() * 100.0).round() / 100.0)
 }
 
 /// A change of a log's times: its plan, or its result. A plan includes `error` unless --dry-run was

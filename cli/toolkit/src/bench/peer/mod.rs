@@ -170,7 +170,7 @@ fn measure_each(
             Peer::Sanlock => (sanlock::PROGRAM, "sanlock"),
             Peer::FenceScsi => (fence_scsi::PROGRAM, "fence-agents"),
         };
-        let measured = if is_program_in_path(program) {
+        let measured = if quorum_host::tools::locate(program).is_some() {
             measure(peer, context)?
         } else {
             Err(format!("it is missing; install the package {package}"))
@@ -192,10 +192,4 @@ fn sleep(contest: &Contest, span: Duration) -> Result<(), Failure> {
         }
     }
     Ok(())
-}
-
-/// Returns whether `program` is in `PATH`.
-fn is_program_in_path(program: &str) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|directory| directory.join(program).is_file())
 }

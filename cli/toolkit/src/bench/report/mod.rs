@@ -125,10 +125,11 @@ fn read_error(path: &Path, why: &str) -> Failure {
 mod tests {
     use super::ensure_writable;
     use std::path::Path;
+    use test_support::Scratch;
 
     #[test]
     fn writability_check_rejects_bad_paths_and_leaves_no_file() {
-        let path = std::env::temp_dir().join(format!("qctl-page-{}", std::process::id()));
+        let path = Scratch::vacant();
         assert!(ensure_writable(Some(&path)).is_ok());
         assert!(!path.exists());
         assert!(ensure_writable(Some(Path::new("/no/such/folder/page"))).is_err());

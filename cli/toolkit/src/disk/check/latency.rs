@@ -9,6 +9,7 @@ use crate::disk::session::Session;
 use quorum_arbiter::disk::disk_fit;
 use quorum_arbiter::disk::disk_fit::Fit;
 use quorum_protocol::arbitration::Mode;
+use quorum_protocol::times::text::exact;
 use quorum_protocol::times::{Profile, Times};
 use schemars::JsonSchema;
 use scsi::reservation::Verb;
@@ -178,17 +179,17 @@ impl Latency {
     /// Summarises the latencies in one line.
     pub(super) fn describe(&self) -> String {
         let change = match self.change {
-            Some(took) => format!("a reservation change takes {}", format_duration(took)),
+            Some(took) => format!("a reservation change takes {}", exact(took)),
             None => "changes were not timed".to_owned(),
         };
         format!(
             "median {}, 99% within {}, worst of {}: {}; {change}; this host's timers were up to {} \
              late",
-            format_duration(self.percentile(50)),
-            format_duration(self.percentile(99)),
+            exact(self.percentile(50)),
+            exact(self.percentile(99)),
             self.samples.len(),
-            format_duration(self.worst()),
-            format_duration(self.lateness)
+            exact(self.worst()),
+            exact(self.lateness)
         )
     }
 }
@@ -218,9 +219,9 @@ impl ProfileFit {
     pub(super) fn describe(&self) -> String {
         let (profile, mode) = (self.profile.name(), self.mode.name());
         let times = self.profile.times(self.mode);
-        let (slowest, took) = (self.slowest, format_duration(self.round_trip));
+        let (slowest, took) = (self.slowest, exact(self.round_trip));
         if self.fit() == Fit::TooSlow {
-            let limit = format_duration(disk_fit::round_trip_limit(&times));
+            let limit = exact(disk_fit::round_trip_limit(&times));
             format!("{profile} ({mode}): no, {slowest} took {took}, but the limit is {limit}")
         } else if self.holds() && self.fit() == Fit::Marginal {
             let expected = times.round_trip.as_millis();
@@ -229,26 +230,18 @@ impl ProfileFit {
                  are expected"
             )
         } else if self.holds() {
-            let room = format_duration(Duration::from_micros(self.slack_us.unsigned_abs()));
+            let room = exact(Duration::from_micros(self.slack_us.unsigned_abs()));
             format!(
                 "{profile} ({mode}): yes, with {room} to spare in timing constraint {}",
                 self.tightest
             )
         } else {
-            let over = format_duration(Duration::from_micros(self.slack_us.unsigned_abs()));
+            let over = exact(Duration::from_micros(self.slack_us.unsigned_abs()));
             format!(
                 "{profile} ({mode}): no, timing constraint {} is missed by {over}",
                 self.tightest
             )
         }
-    }
-}
-
-fn format_duration(span: Duration) -> String {
-    if span < Duration::from_millis(10) {
-        format!("{} us", span.as_micros())
-    } else {
-        format!("{} ms", span.as_millis())
     }
 }
 

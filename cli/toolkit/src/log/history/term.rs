@@ -3,6 +3,7 @@
 use super::report::format_time;
 use nix::sys::signal::Signal;
 use qlog::maintenance::{Beginning, End, Ending, Term as StoredTerm};
+use quorum_protocol::times::text::span_text;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -77,15 +78,15 @@ impl Term {
 
     pub(super) fn describe_start(&self) -> String {
         let gap = match (self.gap_ms, self.gap_at_most_ms) {
-            (Some(ms), _) => format!(", after a gap of {}", format_span(ms)),
-            (None, Some(ms)) => format!(", after a gap of at most {}", format_span(ms)),
+            (Some(ms), _) => format!(", after a gap of {}", span_text(ms)),
+            (None, Some(ms)) => format!(", after a gap of at most {}", span_text(ms)),
             (None, None) => String::new(),
         };
         format!("node {} on {}: {}{gap}", self.node, self.host, self.cause)
     }
 
     pub(super) fn describe_pauses(&self) -> Option<String> {
-        let total = format_span(self.paused_ms?.into());
+        let total = span_text(self.paused_ms?.into());
         match self.pauses? {
             0 => None,
             1 => Some(format!("  survived a pause, frozen for {total}")),
@@ -155,14 +156,5 @@ const fn ending_texts(ending: Ending) -> (&'static str, &'static str) {
         Ending::Exited => ("exited", "its command exited unasked"),
         Ending::Failed => ("failed", "gave the disk up after an error"),
         Ending::Resigned => ("resigned", "resigned"),
-    }
-}
-
-fn format_span(ms: u64) -> String {
-    let (hours, minutes, seconds) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60);
-    match (hours, minutes) {
-        (0, 0) => format!("{seconds}.{:03} s", ms % 1000),
-        (0, _) => format!("{minutes} min {seconds} s"),
-        _ => format!("{hours} h {minutes} min"),
     }
 }

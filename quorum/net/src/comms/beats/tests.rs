@@ -7,9 +7,9 @@ use crate::comms::{Peer, Peers};
 use crate::identity::Identity;
 use quorum_core::ids::NodeNumber;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
+use test_support::Scratch;
 
 const LASTING_PROTOCOLS: &[&[u8]] = &[
     tls::ALPN_LASTING_BEATS,
@@ -28,12 +28,8 @@ struct Node {
 
 impl Node {
     fn new(protocols: &'static [&'static [u8]]) -> Self {
-        static NEXT_DIR_NUMBER: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT_DIR_NUMBER.fetch_add(1, Ordering::Relaxed);
-        let name = format!("quorum-beats-{}-{number}", std::process::id());
-        let directory = std::env::temp_dir().join(name);
+        let directory = Scratch::vacant();
         let identity = Arc::new(Identity::open_or_make(&directory).unwrap());
-        std::fs::remove_dir_all(directory).unwrap();
         let (sender, received) = channel();
         let (states, link_states) = channel();
         let on_event = move |event| {

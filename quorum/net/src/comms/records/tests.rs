@@ -11,25 +11,16 @@ use quorum_core::ids::NodeNumber;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
+use test_support::Scratch;
+
+fn new_identity() -> Arc<Identity> {
+    Arc::new(Identity::open_or_make(&Scratch::dir()).unwrap())
+}
 
 /// Connects as a member, and sends the hello and `bytes`. Returns why the connection closed, and
 /// the messages that the node received.
 fn send_raw(bytes: Vec<u8>) -> (quinn::ConnectionError, Vec<Vec<u8>>) {
-    let directory = |name| {
-        let name = format!(
-            "quorum-records-{}-{name}-{}",
-            std::process::id(),
-            bytes.len()
-        );
-        std::env::temp_dir().join(name)
-    };
-    let identity = |name| {
-        let directory = directory(name);
-        let identity = Identity::open_or_make(&directory).unwrap();
-        std::fs::remove_dir_all(directory).unwrap();
-        Arc::new(identity)
-    };
-    let (node, member) = (identity("node"), identity("member"));
+    let (node, member) = (new_identity(), new_identity());
     let (events, seen) = channel();
     let listen = ["127.0.0.1:0".parse().unwrap()];
     let records = Records::start(&node, &listen, &Invitations::default(), move |event| {
@@ -89,11 +80,8 @@ fn oversized_message_closes_the_connection_after_earlier_ones_arrive() {
     }
 }
 
-fn start(test: &str, name: &str) -> (Fingerprint, Records, Receiver<RecordEvent>) {
-    let directory = format!("quorum-{test}-{}-{name}", std::process::id());
-    let directory = std::env::temp_dir().join(directory);
-    let identity = Arc::new(Identity::open_or_make(&directory).unwrap());
-    std::fs::remove_dir_all(directory).unwrap();
+fn start() -> (Fingerprint, Records, Receiver<RecordEvent>) {
+    let identity = new_identity();
     let (events, seen) = channel();
     let listen = ["127.0.0.1:0".parse().unwrap()];
     let report = move |event| drop(events.send(event));
@@ -103,8 +91,8 @@ fn start(test: &str, name: &str) -> (Fingerprint, Records, Receiver<RecordEvent>
 
 /// Connects two nodes through a firewall. Returns the nodes, the first node's subsequent events,
 /// and the firewall.
-fn behind_firewall(test: &str) -> ([Records; 2], Receiver<RecordEvent>, Firewall) {
-    let ((key_a, a, seen), (key_b, b, _)) = (start(test, "a"), start(test, "b"));
+fn behind_firewall() -> ([Records; 2], Receiver<RecordEvent>, Firewall) {
+    let ((key_a, a, seen), (key_b, b, _)) = (start(), start());
     let firewall = Firewall::between(a.addresses()[0], b.addresses()[0]);
     let via = firewall.address;
     for (records, fingerprint, addresses) in [(&b, key_a, Vec::new()), (&a, key_b, vec![via])] {
@@ -138,7 +126,7 @@ fn connect(nodes: [(&Records, Fingerprint, &Firewall); 2]) {
 
 #[test]
 fn an_unacknowledged_message_moves_the_link_to_the_other_network() {
-    let ((key_a, a, seen), (key_b, b, _)) = (start("stall", "a"), start("stall", "b"));
+    let ((key_a, a, seen), (key_b, b, _)) = (start(), start());
     let networks = [(); 2].map(|()| Firewall::between(a.addresses()[0], b.addresses()[0]));
     let via = networks.iter().map(|network| network.address).collect();
     networks[1].drop_if(|_| true);
@@ -170,7 +158,7 @@ fn an_unacknowledged_message_moves_the_link_to_the_other_network() {
 fn an_idle_connection_goes_down_during_a_short_outage_and_returns() {
     // The outage is shorter than the idle timeout that the accepting end offers.
     const OUTAGE: Duration = Duration::from_secs(18);
-    let (_nodes, seen, firewall) = behind_firewall("idle");
+    let (_nodes, seen, firewall) = behind_firewall();
     firewall.drop_if(|_| true);
     assert!(matches!(
         seen.recv_timeout(OUTAGE),
@@ -184,7 +172,7 @@ fn an_idle_connection_goes_down_during_a_short_outage_and_returns() {
 #[test]
 #[ignore = "slow"]
 fn an_idle_link_goes_down_while_the_peers_large_packets_are_dropped() {
-    let ((key_a, a, seen), (key_b, b, _)) = (start("padding", "a"), start("padding", "b"));
+    let ((key_a, a, seen), (key_b, b, _)) = (start(), start());
     let firewall = Firewall::between(a.addresses()[0], b.addresses()[0]);
     connect([(&a, key_b, &firewall), (&b, key_a, &firewall)]);
     let next = || seen.recv_timeout(PATIENCE).unwrap();
@@ -200,7 +188,7 @@ fn an_idle_link_goes_down_while_the_peers_large_packets_are_dropped() {
 
 #[test]
 fn a_node_that_only_receives_notices_that_large_packets_are_dropped() {
-    let ((key_a, a, at_a), (key_b, b, at_b)) = (start("large", "a"), start("large", "b"));
+    let ((key_a, a, at_a), (key_b, b, at_b)) = (start(), start());
     // Each connection has a firewall of its own.
     let firewalls = [(); 2].map(|()| Firewall::between(a.addresses()[0], b.addresses()[0]));
     connect([(&a, key_b, &firewalls[0]), (&b, key_a, &firewalls[1])]);
@@ -219,7 +207,7 @@ fn a_node_that_only_receives_notices_that_large_packets_are_dropped() {
 
 #[test]
 fn a_redial_that_fails_is_repeated() {
-    let ([a, _b], seen, firewall) = behind_firewall("redial");
+    let ([a, _b], seen, firewall) = behind_firewall();
     let next = || seen.recv_timeout(Duration::from_secs(60)).unwrap();
     // Only handshakes have long headers, so the old connection stays open.
     firewall.drop_if(|packet| packet[0] & 0x80 != 0);
@@ -234,7 +222,7 @@ fn a_redial_that_fails_is_repeated() {
 #[test]
 #[ignore = "slow"]
 fn a_quiet_connection_stays_open_and_a_probe_finds_a_blocked_port() {
-    let ((key_a, a, at_a), (key_b, b, at_b)) = (start("quiet", "a"), start("quiet", "b"));
+    let ((key_a, a, at_a), (key_b, b, at_b)) = (start(), start());
     let firewall = Firewall::between(a.addresses()[0], b.addresses()[0]);
     // A connection is quiet only if the accepting node already lists the other.
     firewall.drop_if(|_| true);

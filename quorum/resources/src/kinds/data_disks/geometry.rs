@@ -91,11 +91,12 @@ fn partitions(disk: &Block) -> BTreeMap<u32, Block> {
 #[cfg(test)]
 mod tests {
     use super::{Block, compare, traits_of};
-    use std::fs::{create_dir_all, remove_dir_all, write};
+    use std::fs::{create_dir_all, write};
+    use test_support::Scratch;
 
     #[test]
     fn a_grown_disk_and_a_grown_partition_each_name_their_cure() {
-        let top = std::env::temp_dir().join(format!("quorum-geometry-{}", std::process::id()));
+        let top = Scratch::vacant();
         create_dir_all(top.join("sdq/sdq1")).unwrap();
         write(top.join("sdq/sdq1/partition"), "1").unwrap();
         let [disk, partition] = ["sdq", "sdq/sdq1"].map(|name| Block::at(top.join(name)));
@@ -113,6 +114,5 @@ mod tests {
             resize(whole, "2048");
             assert!(compare(&disk, &recorded).unwrap_err().0.ends_with(cure));
         }
-        remove_dir_all(top).unwrap();
     }
 }

@@ -32,11 +32,12 @@ fn initiators_of(disk: &Block) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::{Block, initiators_of};
-    use std::fs::{create_dir_all, remove_dir_all, write};
+    use std::fs::{create_dir_all, write};
+    use test_support::Scratch;
 
     #[test]
     fn iscsi_names_and_nvme_host_ids_are_read_from_sysfs() {
-        let top = std::env::temp_dir().join(format!("quorum-initiators-{}", std::process::id()));
+        let top = Scratch::vacant();
         for (file, text) in [
             ("session1/iscsi_session/session1/initiatorname", "iqn.X:a\n"),
             ("nvme0n1/device/hostid", "11-22\n"),
@@ -50,6 +51,5 @@ mod tests {
         assert_eq!(of("nvme0n1"), ["11-22"]);
         assert_eq!(of("nvme1n1"), ["33-44"]);
         assert!(of("vda").is_empty());
-        remove_dir_all(&top).unwrap();
     }
 }

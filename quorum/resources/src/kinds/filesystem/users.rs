@@ -2,17 +2,17 @@
 
 use nix::unistd::Pid;
 use quorum_host::proc::{Fields, pids, threads};
+use quorum_host::stack::entries;
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use std::collections::BTreeSet;
-use std::fs::read_dir;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Returns the processes with open files in `mounts`, except this process and PID 1.
 pub(super) fn processes_using_mounts(mounts: &BTreeSet<u64>) -> Vec<Pid> {
     let uses = |process: &u32| {
         let process = Path::new("/proc").join(process.to_string());
         let single = ["cwd", "root", "exe"].map(|name| process.join(name));
-        let open = ["fd", "map_files"].map(|directory| links_in(&process.join(directory)));
+        let open = ["fd", "map_files"].map(|directory| entries(&process.join(directory)));
         let mut links = single.into_iter().chain(open.into_iter().flatten());
         links.any(|link| mount_of(&link).is_some_and(|mount| mounts.contains(&mount)))
     };
@@ -33,11 +33,6 @@ fn matching_processes(predicate: impl Fn(&u32) -> bool) -> Vec<Pid> {
     matching
         .filter_map(|pid| Some(Pid::from_raw(i32::try_from(pid).ok()?)))
         .collect()
-}
-
-fn links_in(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let entries = read_dir(directory).into_iter().flatten().flatten();
-    entries.map(|entry| entry.path())
 }
 
 /// Returns the ID of the mount that a `/proc` link points into, without contacting a file server

@@ -328,17 +328,18 @@ mod tests {
     use std::fs::{self, File};
     use std::os::unix::process::ExitStatusExt;
     use std::process::{Command, Stdio};
+    use test_support::Scratch;
 
     #[test]
     #[expect(clippy::print_stderr, reason = "a skipped test says so")]
     fn only_the_users_of_the_device_are_killed() {
-        let image = std::env::temp_dir().join(format!("quorum-mirror-{}", std::process::id()));
+        let image = Scratch::vacant();
         fs::write(&image, [0; 4096]).unwrap();
         let mut losetup = Command::new("losetup");
         let said = losetup.args(["--find", "--show"]).arg(&image).output();
         let Some(said) = said.ok().filter(|said| said.status.success()) else {
             eprintln!("SKIPPED: this test needs root and a loop device");
-            return fs::remove_file(image).unwrap();
+            return;
         };
         let name = String::from_utf8(said.stdout).unwrap();
         let device = Path::new(name.trim());
@@ -352,7 +353,6 @@ mod tests {
         // Waiting closes the input of a survivor, which then exits.
         let signals = holders.each_mut().map(|one| one.wait().unwrap().signal());
         let detached = Command::new("losetup").arg("-d").arg(device).status();
-        fs::remove_file(image).unwrap();
         assert!(killed.is_ok() && detached.unwrap().success());
         assert_eq!(signals, [Some(Signal::SIGKILL as i32), None]);
     }

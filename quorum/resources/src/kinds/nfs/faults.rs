@@ -7,10 +7,11 @@ use crate::kinds::faults::Fault;
 use quorum_arbiter::host::confined_runtime_dir;
 use quorum_core::conditions::Kind;
 use quorum_host::files;
+use quorum_host::files::ignore_missing;
 use scsi::host::files::create_dirs;
 use serde::{Deserialize, Serialize};
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io::{self};
 use std::path::PathBuf;
 
 /// What is wrong with an NFS server that still serves.
@@ -62,10 +63,7 @@ pub(super) fn publish(place: &Place, symptoms: &[NfsSymptom]) -> io::Result<()> 
     let directory = directory(&place.cluster);
     let path = directory.join(format!("{}.{}.json", place.group, place.resource));
     if symptoms.is_empty() {
-        return match fs::remove_file(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            removed => removed.map_err(about(path.display())),
-        };
+        return ignore_missing(fs::remove_file(&path)).map_err(about(path.display()));
     }
     let faults = Vec::from_iter(symptoms.iter().map(|symptom| NfsFault {
         group: place.group.clone(),

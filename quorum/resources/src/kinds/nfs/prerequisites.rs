@@ -50,10 +50,11 @@ fn has_module(root: &Path, name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use test_support::Scratch;
 
     #[test]
     fn each_missing_part_names_its_package() {
-        let root = std::env::temp_dir().join(format!("qctl-nfs-host-{}", std::process::id()));
+        let root = Scratch::vacant();
         let put = |path: &str, text: &str| {
             fs::create_dir_all(root.join(path).parent().unwrap()).unwrap();
             fs::write(root.join(path), text).unwrap();
@@ -70,6 +71,5 @@ mod tests {
         assert!(missing().contains("module ipvlan; install"));
         put("sys/module/ipvlan/refcnt", "0");
         assert_eq!(super::check_below(&root), Ok(()));
-        fs::remove_dir_all(root).unwrap();
     }
 }

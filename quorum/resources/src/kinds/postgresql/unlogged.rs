@@ -4,7 +4,7 @@
 //! Each unlogged table or index has a file `N_init`, with which PostgreSQL replaces the file `N`
 //! after a promotion.
 
-use std::fs;
+use quorum_host::stack::entries;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -24,11 +24,6 @@ pub(super) struct UnloggedTables {
     searched: Option<(Instant, Duration)>,
 }
 
-fn list(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    entries.map(|entry| entry.path())
-}
-
 /// Returns the file `N` if `template` is a file `N_init`.
 fn main_file(template: &Path) -> Option<&str> {
     template.to_str()?.strip_suffix("_init")
@@ -38,14 +33,15 @@ impl UnloggedTables {
     /// Returns whether a table below `base` takes more space than when it is empty.
     pub(super) fn have_rows(&mut self, base: &Path) -> bool {
         let changed_at = |path: &Path| path.metadata().and_then(|one| one.modified()).ok();
-        let directories = Vec::from_iter(list(base).map(|path| (path.clone(), changed_at(&path))));
+        let directories =
+            Vec::from_iter(entries(base).map(|path| (path.clone(), changed_at(&path))));
         let is_due = self.searched.is_none_or(|(at, took)| {
             let has_changed = directories != self.directories;
             at.elapsed() > SEARCH_INTERVAL_MAX || has_changed && at.elapsed() > took * PAUSE_FACTOR
         });
         if is_due {
             let began = Instant::now();
-            let files = directories.iter().flat_map(|(path, _)| list(path));
+            let files = directories.iter().flat_map(|(path, _)| entries(path));
             self.templates = files.filter(|file| main_file(file).is_some()).collect();
             (self.directories, self.searched) = (directories, Some((began, began.elapsed())));
         }

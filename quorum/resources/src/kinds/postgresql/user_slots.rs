@@ -162,6 +162,7 @@ impl From<UserSlot> for String {
 #[cfg(target_endian = "little")]
 mod tests {
     use super::{BASE64, FORMAT_AT, NAME_AT, UserSlot, UserSlots, fs};
+    use test_support::Scratch;
 
     /// Each line has a version, a slot's name, its `restart_lsn` as that server showed it, and the
     /// file that the server wrote.
@@ -184,16 +185,13 @@ mod tests {
             .collect()
     }
 
-    fn read<'a>(test: &str, files: impl IntoIterator<Item = (&'a str, Vec<u8>)>) -> UserSlots {
-        let name = format!("quorum-slots-{}-{test}", std::process::id());
-        let directory = std::env::temp_dir().join(name);
+    fn read<'a>(files: impl IntoIterator<Item = (&'a str, Vec<u8>)>) -> UserSlots {
+        let directory = Scratch::vacant();
         for (name, state) in files {
             fs::create_dir_all(directory.join(name)).unwrap();
             fs::write(directory.join(name).join("state"), state).unwrap();
         }
-        let slots = UserSlots::read_from(&directory);
-        fs::remove_dir_all(directory).unwrap();
-        slots
+        UserSlots::read_from(&directory)
     }
 
     #[test]
@@ -201,7 +199,6 @@ mod tests {
         for version in ["15", "16", "17", "18"] {
             let written = written_by(version);
             let slots = read(
-                version,
                 written
                     .iter()
                     .map(|(name, _, state)| (*name, state.clone())),
@@ -231,7 +228,7 @@ mod tests {
             cut,
             longer,
         ] {
-            let slots = read("unknown", [(name, other), ("feed.tmp", state.clone())]);
+            let slots = read([(name, other), ("feed.tmp", state.clone())]);
             assert_eq!(
                 (slots.known, slots.unknown),
                 (vec![], vec![name.to_owned()])

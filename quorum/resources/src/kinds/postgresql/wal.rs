@@ -257,6 +257,7 @@ pub(super) fn parse_position(text: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::{Point, Sizes, find_last_record_end};
+    use test_support::Scratch;
 
     const SIZES: Sizes = Sizes {
         page: 128,
@@ -297,8 +298,7 @@ mod tests {
 
     #[test]
     fn the_log_ends_before_the_first_damaged_record() {
-        let directory = std::env::temp_dir().join(format!("qctl-wal-{}", std::process::id()));
-        std::fs::create_dir_all(&directory).unwrap();
+        let directory = Scratch::dir();
         let (log, ends) = segment(&[88, 90, 150, 30]);
         let end_of = |log: &[u8]| {
             std::fs::write(directory.join("000000020000000000000001"), log).unwrap();
@@ -329,7 +329,6 @@ mod tests {
         let unchecked = [512, ends[0]]
             .map(|at| find_last_record_end(&directory, SIZES, from(at), false, 2).position);
         assert_eq!(unchecked, [512, ends[3]]);
-        std::fs::remove_dir_all(&directory).unwrap();
         assert_eq!(SIZES.previous_record_end(664), 640);
     }
 }

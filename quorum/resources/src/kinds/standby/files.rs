@@ -1,6 +1,7 @@
 //! The small files in which copies keep their state. They are replaced atomically.
 
 use crate::kinds::{Outcome, Trouble};
+use quorum_host::files::ignore_missing;
 use quorum_host::files::{publish_with, sync_parent_dir};
 use quorum_host::pinned::Pinned;
 use std::fs::{self, File, OpenOptions, Permissions};
@@ -88,10 +89,7 @@ fn write(
 
 /// Removes a file, if it is there.
 pub fn remove(path: &Path) -> Outcome {
-    match Pinned::in_parent(path, |at| fs::remove_file(at)) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(error_with_path(path)(error)),
-        Ok(()) | Err(_) => Ok(()),
-    }
+    ignore_missing(Pinned::in_parent(path, |at| fs::remove_file(at))).map_err(error_with_path(path))
 }
 
 /// Removes a file so that a loss of power does not bring it back.

@@ -327,10 +327,11 @@ impl DropIn {
 #[cfg(test)]
 mod tests {
     use super::{DropIn, OriginalSettings};
+    use test_support::Scratch;
 
     #[test]
     fn a_placeholder_keeps_the_environment_of_an_instance() {
-        let units = std::env::temp_dir().join(format!("quorum-instance-{}", std::process::id()));
+        let units = Scratch::vacant();
         let written = ["dns@", "dns@2", "dns@"].map(|group| {
             DropIn::in_unit_directory(&units, "a.service", "a.service", group)
                 .write_if_changed()
@@ -342,12 +343,11 @@ mod tests {
             text.ends_with("QCTL_GROUP=dns@2 QCTL_INSTANCE=2\n"),
             "{text}"
         );
-        std::fs::remove_dir_all(units).unwrap();
     }
 
     #[test]
     fn drop_ins_are_written_once_and_removed_completely() {
-        let units = std::env::temp_dir().join(format!("quorum-drop-ins-{}", std::process::id()));
+        let units = Scratch::vacant();
         let own = |is_delegated| OriginalSettings {
             is_delegated,
             oom_policy: "stop".to_owned(),

@@ -176,6 +176,7 @@ mod tests {
     use super::{full_service_name, parse_setting, search_slices, slice_path, socket_of};
     use std::fs::create_dir_all;
     use std::path::Path;
+    use test_support::Scratch;
 
     #[test]
     fn service_suffix_is_optional() {
@@ -220,7 +221,7 @@ mod tests {
 
     #[test]
     fn cgroup_is_found_in_slices_but_not_in_other_units() {
-        let root = std::env::temp_dir().join(format!("quorum-slices-{}", std::process::id()));
+        let root = Scratch::vacant();
         let users = root.join("user.slice/user-0.slice/user@0.service/app.slice/db@1.service");
         let own = root.join("system.slice/system-db.slice/db@1.service");
         create_dir_all(users).unwrap();
@@ -230,6 +231,5 @@ mod tests {
         let escaped = root.join("system.slice/_pids.service");
         create_dir_all(&escaped).unwrap();
         assert_eq!(search_slices(&root, "pids.service", 9), Some(escaped));
-        std::fs::remove_dir_all(root).unwrap();
     }
 }

@@ -293,11 +293,12 @@ mod tests {
     use std::collections::BTreeSet;
     use std::fs::{create_dir_all, remove_dir_all, write};
     use std::os::unix::fs::symlink;
+    use test_support::Scratch;
 
     #[test]
     fn a_hot_plugged_lun_is_left_to_the_service() {
         let cluster = format!("hot-plug-{}", std::process::id());
-        let (top, store) = (std::env::temp_dir().join(&cluster), Store::of(&cluster));
+        let (top, store) = (Scratch::vacant(), Store::of(&cluster));
         let sources = BTreeSet::from([Source::Guest("vm".into())]);
         let mut holdings = Holdings {
             group: "web".into(),
@@ -347,12 +348,11 @@ mod tests {
         machine.withdraw_requests(|_| true).unwrap();
         assert!(wanted().is_empty());
         remove_dir_all(confined_runtime_dir().join("data-disks").join(&cluster)).unwrap();
-        remove_dir_all(&top).unwrap();
     }
 
     #[test]
     fn a_volume_is_covered_only_if_every_disk_below_it_is_named() {
-        let top = std::env::temp_dir().join(format!("quorum-volumes-{}", std::process::id()));
+        let top = Scratch::vacant();
         let [partition, sda, sdb, volume] =
             ["sda/sda1", "sda", "sdb", "dm-0"].map(|one| top.join(one));
         for directory in [&partition, &sdb, &volume.join("slaves")] {
@@ -366,6 +366,5 @@ mod tests {
         symlink(&sdb, volume.join("slaves/sdb")).unwrap();
         assert!(!is_entirely_on_disks(&volume, &one, DEPTH_MAX));
         assert!(is_entirely_on_disks(&volume, &[sda, sdb], DEPTH_MAX));
-        remove_dir_all(top).unwrap();
     }
 }

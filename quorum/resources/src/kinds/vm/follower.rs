@@ -464,11 +464,11 @@ mod tests {
         COMMAND_TIMEOUT, ClaimedDisks, Definition, Follower, Holder, Machine, Place, Protection,
         ReservedDisk, Task,
     };
+    use test_support::Scratch;
 
     #[test]
     fn a_hot_plugged_lun_is_reserved_only_if_nothing_else_has_it() {
-        let folder = std::env::temp_dir().join(format!("quorum-hot-plug-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
+        let folder = Scratch::dir();
         let lun =
             |name: &str, nexus: &str| format!("emu:{}/{name}?nexus={nexus}", folder.display());
         let xml = "<domain type='kvm'><name>web</name><memory>4096</memory></domain>";
@@ -526,6 +526,5 @@ mod tests {
         machine.release_disk(&lun("free", "a")).unwrap();
         assert!(reserved("web", &lun("free", "a")).verify().is_err());
         assert_eq!(machine.notes.reserved_disks("1.5"), Some(Vec::new()));
-        std::fs::remove_dir_all(&folder).unwrap();
     }
 }

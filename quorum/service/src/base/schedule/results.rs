@@ -1,8 +1,9 @@
 //! Carries the results of a part's threads back to the part.
 
 use super::Wait;
+use quorum_arbiter::process::threads::lock;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::Waker;
 
 /// A queue of results. It can be read only with a [`Wait`], so a result that arrives later always
@@ -61,8 +62,4 @@ impl<T> ResultSender<T> {
     pub(crate) fn has_reader(&self) -> bool {
         self.0.strong_count() > 0
     }
-}
-
-fn lock<T>(queue: &Mutex<Queue<T>>) -> MutexGuard<'_, Queue<T>> {
-    queue.lock().unwrap_or_else(PoisonError::into_inner)
 }

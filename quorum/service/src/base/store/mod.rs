@@ -26,6 +26,7 @@ use file::Frames;
 use quorum_core::database::Database;
 use quorum_core::ids::ClusterId;
 use quorum_core::update::{DatabaseReplica, Record};
+use quorum_host::files::ignore_missing;
 use quorum_net::files;
 use scsi::host::files::{Readers, create_dirs, create_for};
 use std::fs::File;
@@ -168,10 +169,7 @@ impl Store {
             drop(std::fs::remove_file(&new));
         }
         let file = written?;
-        match std::fs::rename(&self.path, previous_file_path(&self.path)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            Ok(()) | Err(_) => {}
-        }
+        ignore_missing(std::fs::rename(&self.path, previous_file_path(&self.path)))?;
         std::fs::rename(&new, &self.path)?;
         files::sync_parent_dir(&self.path)?;
         self.open = Some(OpenFile {

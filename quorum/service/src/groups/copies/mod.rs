@@ -45,7 +45,6 @@ use quorum_resources::kinds::standby::{ListenAddresses, Peer, PeerSecret, Site};
 use replica::one_line;
 use report::{Report, Reports};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 use worker_input::{WorkerInput, WorkerMessage};
@@ -103,11 +102,6 @@ pub(crate) struct Replication {
     /// The retry state for each member whose reports are missing or outdated: the incarnation last
     /// asked, the time of the next request, and the delay after that request.
     report_requests: BTreeMap<NodeNumber, (Option<Incarnation>, Instant, Duration)>,
-}
-
-fn addresses_of(node: &views::Node) -> impl Iterator<Item = IpAddr> {
-    let addresses = node.addresses.iter().filter_map(|text| text.parse().ok());
-    addresses.map(|address: SocketAddr| address.ip())
 }
 
 impl Replication {
@@ -268,7 +262,7 @@ impl Replication {
         let key = named_key(cx.node.replica().database()).and_then(|id| cx.log_keys.get(id));
         let listen_on = |resource: &views::Resource| {
             let addresses = ListenAddresses {
-                node: addresses_of(me).collect(),
+                node: me.ips().collect(),
                 group: group.addresses_before(resource)?,
             };
             Some((resource.name.clone(), addresses))
@@ -328,7 +322,8 @@ impl Replication {
             facts: facts.map(|one| one.facts.clone()).unwrap_or_default(),
             name: node.name.clone(),
             number: node.number.0,
-            addresses: addresses_of(node)
+            addresses: node
+                .ips()
                 .filter(|one| views.serves_cluster(*one))
                 .collect(),
             is_present: is_reachable

@@ -45,12 +45,13 @@ fn is_sysfs_device_lost(device: &Path, depth: usize) -> bool {
 #[cfg(test)]
 mod tests {
     use super::{DEPTH_MAX, is_sysfs_device_lost};
-    use std::fs::{create_dir_all, remove_dir_all, write};
+    use std::fs::{create_dir_all, write};
     use std::os::unix::fs::symlink;
+    use test_support::Scratch;
 
     #[test]
     fn a_disk_is_lost_when_the_kernel_has_given_up_every_path_to_it() {
-        let top = std::env::temp_dir().join(format!("quorum-sysfs-{}", std::process::id()));
+        let top = Scratch::vacant();
         let paths = ["sda", "sdb"].map(|name| top.join(name));
         for path in &paths {
             create_dir_all(path.join("device")).unwrap();
@@ -73,6 +74,5 @@ mod tests {
         assert_eq!(lost(), [true, true, false]);
         write(paths[1].join("device/state"), "offline\n").unwrap();
         assert_eq!(lost(), [true, true, true]);
-        remove_dir_all(top).unwrap();
     }
 }

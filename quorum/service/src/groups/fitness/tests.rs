@@ -9,11 +9,12 @@ use quorum_core::database::{Database, Effect, Value};
 use quorum_core::views::Views;
 use quorum_resources::kinds::Place;
 use quorum_resources::kinds::address::Changes;
-use std::fs::{create_dir, remove_dir_all, write};
+use std::fs::{create_dir, write};
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::mpsc::channel;
 use std::time::Duration;
+use test_support::Scratch;
 
 /// Timeout that only a stalled machine exceeds. A full check runs once a minute anyway.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -107,15 +108,9 @@ fn plain_programs_are_looked_up_within_a_limit_and_may_be_missing() {
     assert_eq!(found[0].check_prerequisites(), Ok(()));
 }
 
-fn test_dir(name: &str) -> PathBuf {
-    let dir = std::env::temp_dir().join(format!("quorum-{name}-{}", std::process::id()));
-    create_dir(&dir).unwrap();
-    dir
-}
-
 #[test]
 fn a_file_that_appears_is_reported_by_the_kernel() {
-    let dir = test_dir("appears");
+    let dir = Scratch::dir();
     let program = dir.join("later/program");
     let (to, reports) = channel();
     let files = FileWatcher::watch(move || to.send(()).is_ok()).unwrap();
@@ -131,7 +126,6 @@ fn a_file_that_appears_is_reported_by_the_kernel() {
     while reports.try_recv().is_ok() {}
     write(&program, "").unwrap();
     reports.recv_timeout(TIMEOUT).unwrap();
-    remove_dir_all(dir).unwrap();
 }
 
 #[test]
@@ -181,7 +175,7 @@ fn a_node_is_fit_again_when_its_link_is_back() {
 
 #[test]
 fn node_is_fit_as_soon_as_a_missing_program_appears() {
-    let dir = test_dir("fit");
+    let dir = Scratch::dir();
     let program = dir.join("type");
     let command = program.display().to_string();
     let (to, reports) = channel();
@@ -204,5 +198,4 @@ fn node_is_fit_as_soon_as_a_missing_program_appears() {
     test_support::write_script(&ready, "#!/bin/sh\nexit 3\n");
     std::fs::rename(ready, program).unwrap();
     assert!(reports.recv_timeout(TIMEOUT).unwrap().is_empty());
-    remove_dir_all(dir).unwrap();
 }

@@ -7,6 +7,7 @@ use super::attributes::set_attributes;
 use super::labels::label;
 use super::packed::{Content, Entry, join};
 use super::swap::Pair;
+use quorum_host::files::ignore_missing;
 use quorum_host::pinned::{Pinned, split};
 use quorum_net::files::{with_suffix, write_new};
 use std::collections::BTreeSet;
@@ -121,8 +122,5 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
         Ok(_) => fs::remove_file(path),
         Err(why) => Err(why),
     };
-    match removed {
-        Err(why) if why.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
+    ignore_missing(removed)
 }

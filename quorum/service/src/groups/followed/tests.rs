@@ -6,8 +6,8 @@ use std::fs::{self, Permissions};
 use std::io::Read;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use test_support::Scratch;
 
 /// An ACL for mode 640 that also lets user 7 read: version 2, then the tag, permissions and id
 /// of each entry.
@@ -18,11 +18,9 @@ const ACL: &[u8] = b"\x02\0\0\0\
 /// The encoding must match what versions without attribute support have stored.
 #[test]
 fn file_without_attributes_keeps_its_old_encoding() {
-    let dir = std::env::temp_dir().join(format!("quorum-plain-{}", std::process::id()));
-    fs::create_dir_all(&dir).unwrap();
+    let dir = Scratch::dir();
     let paths = [dir.display().to_string()];
     let packed = pack(&paths).unwrap();
-    fs::remove_dir_all(&dir).unwrap();
     // One entry, an array of six.
     assert_eq!(packed[..2], [0x81, 0x86]);
 }
@@ -54,7 +52,7 @@ fn step_depends_on_which_side_changed_the_files() {
 
 #[test]
 fn directory_is_restored_exactly_and_a_conflict_keeps_the_old_one() {
-    let dir = std::env::temp_dir().join(format!("quorum-followed-{}", std::process::id()));
+    let dir = Scratch::vacant();
     let etc = dir.join("etc");
     fs::create_dir_all(etc.join("sub")).unwrap();
     fs::write(etc.join("sub/key"), "secret").unwrap();
@@ -95,22 +93,21 @@ fn directory_is_restored_exactly_and_a_conflict_keeps_the_old_one() {
     assert_eq!(pack(&paths).unwrap(), stored);
     let old = dir.join("etc.before-cluster/sub/key");
     assert_eq!(fs::read_to_string(old).unwrap(), "mine");
-    fs::remove_dir_all(&dir).unwrap();
 }
 
 const NOBODY: u32 = 65534;
 const SECRET: &str = "for root alone";
 
 /// A tree `app/etc/sub/key` of `nobody`, next to an equal tree `root/` that only root may use.
-struct Host(PathBuf);
+struct Host(Scratch);
 
 impl Host {
-    fn new(name: &str) -> Option<Self> {
+    fn new() -> Option<Self> {
         if !nix::unistd::geteuid().is_root() {
             test_support::skip("it needs root");
             return None;
         }
-        let dir = std::env::temp_dir().join(format!("quorum-{name}-{}", std::process::id()));
+        let dir = Scratch::vacant();
         for (top, text) in [("app", "own"), ("root", SECRET)] {
             fs::create_dir_all(dir.join(top).join("etc/sub")).unwrap();
             fs::write(dir.join(top).join("etc/sub/key"), text).unwrap();
@@ -144,12 +141,6 @@ impl Host {
     }
 }
 
-impl Drop for Host {
-    fn drop(&mut self) {
-        let _best_effort = fs::remove_dir_all(&self.0);
-    }
-}
-
 /// Turns each name in its tree, and in root's unfinished ones, into a link for a moment. It ends
 /// when its directory is removed.
 const SWAPPER: &str = r#"
@@ -169,7 +160,7 @@ const SWAPPER: &str = r#"
 
 #[test]
 fn links_that_a_user_swaps_in_neither_reveal_nor_change_roots_files() {
-    let Some(host) = Host::new("swapped") else {
+    let Some(host) = Host::new() else {
         return;
     };
     let before = host.pack("root").unwrap();
@@ -202,7 +193,7 @@ fn links_that_a_user_swaps_in_neither_reveal_nor_change_roots_files() {
 
 #[test]
 fn a_users_link_in_a_configured_path_leads_only_to_that_users_files() {
-    let Some(host) = Host::new("linked") else {
+    let Some(host) = Host::new() else {
         return;
     };
     host.link("app/own", "app/etc", NOBODY);
@@ -223,7 +214,7 @@ fn a_users_link_in_a_configured_path_leads_only_to_that_users_files() {
 
 #[test]
 fn restored_files_keep_their_local_labels() {
-    let Some(host) = Host::new("labels") else {
+    let Some(host) = Host::new() else {
         return;
     };
     let stored = host.pack("app/etc").unwrap();

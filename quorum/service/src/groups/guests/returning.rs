@@ -6,7 +6,7 @@
 //! outdated disks.
 
 use super::watch::{Report, Reporter, Snapshot};
-use quorum_core::database::{Database, Effect, TransactionPayload};
+use quorum_core::database::{Database, Effect};
 use quorum_core::guest::ORIGIN;
 use quorum_core::update::Record;
 use quorum_core::views::Group;
@@ -18,18 +18,15 @@ use std::path::{Path, PathBuf};
 /// The subdirectory of a node's state directory that stores the definitions of deleted guests.
 const DELETED_GUESTS_DIR: &str = "deleted-guests";
 
-fn effects(record: &Record) -> &[Effect] {
-    match &record.transaction().what {
-        TransactionPayload::Change(effects) | TransactionPayload::Epoch { effects, .. } => effects,
-        TransactionPayload::Refusal(_) => &[],
-    }
-}
-
 fn groups_deleted_by(record: &Record) -> impl Iterator<Item = &str> {
-    effects(record).iter().filter_map(|effect| match effect {
-        Effect::Delete(key) => key.below("groups").filter(|name| !name.contains('/')),
-        Effect::Set(..) => None,
-    })
+    record
+        .transaction()
+        .effects()
+        .iter()
+        .filter_map(|effect| match effect {
+            Effect::Delete(key) => key.below("groups").filter(|name| !name.contains('/')),
+            Effect::Set(..) => None,
+        })
 }
 
 /// Returns the groups that contain guests and are deleted by these records. Each is returned as it
@@ -46,7 +43,7 @@ pub(super) fn deleted_guest_groups<'a>(
     for record in last.map_or(&[][..], |last| &records[..=last]) {
         let gone = groups_deleted_by(record).filter_map(|name| database.views().groups.get(name));
         groups.extend(gone.filter(|group| group.guests().count() > 0).cloned());
-        database = database.with(effects(record));
+        database = database.with(record.transaction().effects());
     }
     groups
 }

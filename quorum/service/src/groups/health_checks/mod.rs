@@ -23,12 +23,12 @@ use quorum_arbiter::host::node_files::Places;
 use quorum_core::health_check::CheckOutput;
 use quorum_core::node::Node;
 use quorum_core::resource::{ResourceUpdate, Unit};
+use quorum_core::times::text::whole_ms;
 use quorum_resources::kinds::Place;
 use readiness::ReadinessFiles;
 pub(crate) use results::{CheckResult, Results};
 use std::io;
 use std::path::PathBuf;
-use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 pub(crate) use watcher::OUTPUT_SUFFIXES;
 use watcher::Request;
@@ -100,16 +100,15 @@ impl Resources {
                 else {
                     return;
                 };
-                let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
                 let now = clock();
                 let since = now
                     .clock
                     .wall_ms
-                    .saturating_sub(ms(now.at.saturating_since(since)));
+                    .saturating_sub(whole_ms(now.at.saturating_since(since)));
                 event.details.extend([
                     ("failing_since".into(), time_text(since).into()),
                     match interval {
-                        Some(interval) => ("interval_ms".into(), ms(interval).into()),
+                        Some(interval) => ("interval_ms".into(), whole_ms(interval).into()),
                         None => ("task".into(), "start".into()),
                     },
                 ]);

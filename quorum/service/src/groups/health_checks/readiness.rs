@@ -4,10 +4,11 @@
 use crate::groups::monitors::units::{parse_tag, tag_of};
 use quorum_core::health_check::Readiness;
 use quorum_core::resource::Unit;
+use quorum_host::files::ignore_missing;
 use quorum_net::files;
 use scsi::host::files::{create_dirs, write_public};
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io::{self};
 use std::path::PathBuf;
 
 /// The contents of a file before the first pass. Afterwards it holds the check's digest.
@@ -44,10 +45,7 @@ impl ReadinessFiles {
         match readiness {
             Some(Readiness::Awaited) => write_public(file, AWAITED),
             Some(Readiness::Passed(digest)) => write_public(file, digest.to_string()),
-            Some(Readiness::Unproven) | None => match fs::remove_file(file) {
-                Err(why) if why.kind() == ErrorKind::NotFound => Ok(()),
-                removed => removed,
-            },
+            Some(Readiness::Unproven) | None => ignore_missing(fs::remove_file(file)),
         }
     }
 }

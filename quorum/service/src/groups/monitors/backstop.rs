@@ -280,6 +280,7 @@ mod tests {
     use quorum_core::ids::Mode;
     use quorum_core::times::{ClusterTimes, Profile};
     use std::time::Duration;
+    use test_support::Scratch;
 
     #[test]
     fn resource_is_overdue_only_after_its_monitors_deadline() {
@@ -305,7 +306,7 @@ mod tests {
 
     #[test]
     fn a_restart_gives_a_hung_monitor_no_second_lease() {
-        let dir = std::env::temp_dir().join(format!("qctl-inherited-{}", std::process::id()));
+        let dir = Scratch::vacant();
         let files = dir.join("monitor.sock.groups");
         std::fs::create_dir_all(&files).unwrap();
         std::fs::write(files.join("web"), "").unwrap();
@@ -320,12 +321,11 @@ mod tests {
             backstop.shared.lock().next_deadline(renewed),
             Some(published)
         );
-        std::fs::remove_dir_all(dir).unwrap();
     }
 
     #[test]
     fn unreadable_files_and_unknown_processes_do_not_count_as_a_freeze() {
-        let dir = std::env::temp_dir().join(format!("qctl-backstop-{}", std::process::id()));
+        let dir = Scratch::vacant();
         let phases = ["gone", "there"].map(|name| {
             let key = ("monitor".into(), name.into());
             (key, Phase::Leased(Instant::ZERO))
@@ -352,6 +352,5 @@ mod tests {
             assert!(report.ends_with(end), "{report}");
         }
         assert_eq!(phases(), [Phase::Frozen]);
-        std::fs::remove_dir_all(dir).unwrap();
     }
 }

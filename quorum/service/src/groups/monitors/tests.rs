@@ -17,15 +17,15 @@ use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
+use test_support::Scratch;
 
 /// Timeout of each wait. On an idle host, no wait in these tests takes a tenth of this time.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Fixture {
-    dir: PathBuf,
+    _dir: Scratch,
     /// The sockets of the common monitor and of any further one.
     listeners: Vec<UnixListener>,
     events: Receiver<MonitorEvent>,
@@ -35,11 +35,7 @@ struct Fixture {
 impl Fixture {
     /// Simulates a service that has just started on a host with these monitors.
     fn new(monitors: &[&str]) -> Self {
-        static NEXT_DIR_NUMBER: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT_DIR_NUMBER.fetch_add(1, Ordering::Relaxed);
-        let name = format!("quorum-monitors-{}-{number}", std::process::id());
-        let dir = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&dir).unwrap();
+        let dir = Scratch::dir();
         let listen = |name: &&str| UnixListener::bind(dir.join(format!("{name}.sock")));
         let listeners = monitors.iter().map(listen).collect::<Result<_, _>>();
         let (sender, received) = channel();
@@ -65,7 +61,7 @@ impl Fixture {
             },
         );
         Self {
-            dir,
+            _dir: dir,
             listeners: listeners.unwrap(),
             events: received,
             monitors: monitors.unwrap(),
@@ -96,12 +92,6 @@ impl Fixture {
             MonitorEvent::ResourceUpdate(update) => update,
             other => panic!("{other:?}"),
         }
-    }
-}
-
-impl Drop for Fixture {
-    fn drop(&mut self) {
-        let _left = std::fs::remove_dir_all(&self.dir);
     }
 }
 

@@ -10,6 +10,7 @@ use quorum_core::Instant;
 use quorum_core::kinds::TypeFacts;
 use quorum_core::resource::{Checks, Restart, Spec, Unit};
 use quorum_core::secret::SPEC_PARAMETER;
+use quorum_core::times::text::whole_ms;
 use quorum_resources::kinds::worker::{CHARGE, Charge, ROLE};
 use quorum_resources::kinds::{COMMAND, Place, Trouble, argv, look_up_type, notifies};
 use quorum_resources::launch;
@@ -63,12 +64,11 @@ pub(super) fn build_start_request(
             .insert(DIRECTORY_VAR.to_owned(), directory.display().to_string());
     }
     if !is_command {
-        let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         let charge = Charge {
             place: place.clone(),
-            quick_ms: ms(spec.checks.quick),
-            thorough_ms: ms(spec.checks.thorough),
-            patience_ms: ms(spec.start_within),
+            quick_ms: whole_ms(spec.checks.quick),
+            thorough_ms: whole_ms(spec.checks.thorough),
+            patience_ms: whole_ms(spec.start_within),
             held: Some(context.held.join(&unit.group)),
         };
         let charge = serde_json::to_string(&charge).map_err(|why| Trouble(why.to_string()))?;

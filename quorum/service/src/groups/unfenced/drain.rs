@@ -3,9 +3,9 @@
 use crate::base::{Context, Event, EventSender};
 use quorum_arbiter::host::now;
 use quorum_arbiter::process::threads;
+use quorum_arbiter::process::threads::lock;
 use quorum_core::Instant;
 use quorum_core::resource::DISCARD_FAILED;
-use quorum_net::hosted::lock;
 use quorum_resources::unfenced::{DrainControl, Locations, Record, drain_storage};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;

@@ -7,7 +7,7 @@ use crate::membership::joining::Admission;
 use quorum_arbiter::host::node_files::Places;
 use quorum_core::arbitration::Mode;
 use quorum_core::change::{Change, Verb};
-use quorum_core::database::{Database, Effect, Transaction, TransactionPayload};
+use quorum_core::database::{Database, Effect, Transaction};
 use quorum_core::ids::{ClusterId, Epoch, NodeNumber, Position};
 use quorum_core::level::Level;
 use quorum_core::placement::Facts;
@@ -173,19 +173,13 @@ impl Founding {
         effects.extend(log_range);
         effects.extend(super::barrier_consent(self.level).filter(|_| self.accepts_no_barrier));
         let id = self.label.id;
+        let mark = u64::from_be_bytes(id.0[..8].try_into().unwrap_or_default());
         Ok(Transaction {
-            cluster: id,
-            position,
-            previous: Position::START,
             at_ms: now_ms(),
             owner: FOUNDER,
             who: "qctl cluster create".into(),
             reason: "the cluster was created".into(),
-            request: None,
-            what: TransactionPayload::Epoch {
-                mark: u64::from_be_bytes(id.0[..8].try_into().unwrap_or_default()),
-                effects,
-            },
+            ..Transaction::first(id, position.epoch, mark, effects)
         })
     }
 }

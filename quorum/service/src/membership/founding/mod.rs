@@ -45,6 +45,7 @@ use crate::base::store::Store;
 use quorum_arbiter::host::node_files::Places;
 use quorum_core::database::{Database, Effect, Key, Transaction};
 use quorum_core::level::Level;
+use quorum_core::times::text::whole_ms;
 use quorum_core::update::Record;
 use quorum_net::comms::JoinError;
 use quorum_net::identity::IdentityError;
@@ -204,5 +205,5 @@ fn barrier_consent(level: Level) -> Option<Effect> {
 
 fn now_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
+    whole_ms(since.unwrap_or_default())
 }

@@ -60,11 +60,11 @@ impl KnownPaths {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use test_support::Scratch;
 
     #[test]
     fn a_path_is_missed_across_restarts_until_it_is_replaced_or_retired() {
-        let dir = std::env::temp_dir().join(format!("qctl-paths-{}", std::process::id()));
-        std::fs::create_dir_all(&dir).unwrap();
+        let dir = Scratch::dir();
         let known = || KnownPaths::new(&dir, "naa.1");
         let missing = |present: &[&str]| {
             let found = known().update(present.iter().map(ToString::to_string).collect());
@@ -76,6 +76,5 @@ mod tests {
         assert_eq!(missing(&["sdc"]), "sda");
         std::fs::remove_file(known().file).unwrap();
         assert_eq!(missing(&["sdc"]), "");
-        std::fs::remove_dir_all(&dir).unwrap();
     }
 }

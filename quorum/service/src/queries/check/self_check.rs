@@ -13,6 +13,7 @@ use quorum_arbiter::process::{memory, threads};
 use quorum_core::arbitration::{Mode, NodeNumber};
 use quorum_core::database::Database;
 use quorum_core::views::{DiskPlace, Views};
+use quorum_host::tools::locate_executable;
 use quorum_net::hosted::DiskName;
 use quorum_net::seat::Seat;
 use scsi::disk::{Options, has_name};
@@ -20,8 +21,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// Timeout after which a disk counts as unresponsive.
@@ -128,7 +127,9 @@ impl Task {
         let mut result = Look {
             profile: self.profile.to_owned(),
             late_us: micros(measure_timer_lateness()),
-            missing: programs.filter(|program| !is_installed(program)).collect(),
+            missing: programs
+                .filter(|program| locate_executable(program).is_none())
+                .collect(),
             memory_lock_denial: memory::denial(),
             guard_failure: guard::probe().err().map(|why| why.to_string()),
             has_reboot_watchdog: views
@@ -220,18 +221,6 @@ fn measure_timer_lateness() -> Duration {
         began.elapsed().saturating_sub(TIMER_DURATION)
     });
     late.max().unwrap_or_default()
-}
-
-fn is_installed(program: &str) -> bool {
-    let runs = |path: &Path| {
-        let found = std::fs::metadata(path);
-        found.is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o111 != 0)
-    };
-    if program.contains('/') {
-        return runs(Path::new(program));
-    }
-    let dirs = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&dirs).any(|dir| runs(&dir.join(program)))
 }
 
 /// Returns the programs that the groups' commands start, each with the groups that use it.

@@ -16,6 +16,7 @@ use quorum_core::fencing::FencingMethod;
 use quorum_core::guest::{STRICT, with_fencing_method};
 use quorum_core::kinds::TypeFacts;
 use quorum_core::views::{Group, Resource, Views, is_resource_setting};
+use quorum_host::tools::locate;
 use quorum_resources::kinds::handed_on::{
     Delegation, detect_from_settings, detect_on_this_node, needs_node_inspection, script_of,
 };
@@ -27,8 +28,6 @@ use quorum_resources::kinds::{self, HostFacts, Place, argv, name_warning, open, 
 use quorum_resources::launch::Launch;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::env;
-use std::path::Path;
 
 type Parameters = BTreeMap<String, String>;
 
@@ -428,7 +427,9 @@ impl Prospect {
             return fits.err().map(|why| why.0);
         }
         let program = argv(&self.parameters).ok()?.swap_remove(0);
-        (!is_installed(&program)).then(|| format!("program {program} was not found"))
+        locate(&program)
+            .is_none()
+            .then(|| format!("program {program} was not found"))
     }
 }
 
@@ -471,16 +472,6 @@ fn conflict(group: &str, why: kinds::Trouble) -> Problem {
 
 fn is_strict(resource: &Resource) -> bool {
     resource.effective_parameters().contains_key(STRICT)
-}
-
-/// Returns whether the program exists. Resolves the name as the service would, with `/` as the
-/// working directory.
-fn is_installed(program: &str) -> bool {
-    if program.contains('/') {
-        return Path::new("/").join(program).is_file();
-    }
-    let dirs = env::var_os("PATH").unwrap_or_default();
-    env::split_paths(&dirs).any(|dir| dir.join(program).is_file())
 }
 
 /// The type and the dependencies of each resource of a group, by resource name.

@@ -8,8 +8,8 @@ use crate::base::{Context, clock};
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
 use quorum_api::requests::GrantAccess;
-use quorum_core::history::span_text;
 use quorum_core::ids::Position;
+use quorum_core::times::text::span_text;
 use quorum_core::{Step, advice};
 
 /// The difference of two clocks that is always accepted, in milliseconds.

@@ -1,6 +1,5 @@
 //! Names the other groups that `group stop --all` has stopped.
 
-use super::goals::effects;
 use crate::base::Context;
 use crate::base::changes::Goal;
 use quorum_core::database::{Effect, Value};
@@ -19,7 +18,7 @@ pub(super) fn remark(cx: &Context, goal: &Goal, known: Position, at: Position) -
     }
     let mut records = cx.node.replica().records_after(known)?;
     let change = records.find(|record| record.position() == at)?;
-    let stopped = effects(change.transaction()).iter().filter_map(|effect| {
+    let stopped = change.transaction().effects().iter().filter_map(|effect| {
         let Effect::Set(key, Value::Flag(false)) = effect else {
             return None;
         };

@@ -8,7 +8,7 @@ use crate::power;
 use crate::watchdog::requests as watchdog;
 use quorum_api::admin::Problem;
 use quorum_api::exit::Exit;
-use quorum_core::database::{Effect, Transaction, TransactionPayload};
+use quorum_core::database::{Effect, Transaction};
 use quorum_core::followed::{holder, unstored};
 use quorum_core::guest::ADOPT;
 use quorum_core::ids::Position;
@@ -324,18 +324,11 @@ fn diversion_reason(
     reason.unwrap_or_else(|| "the reason is no longer in the log".to_owned())
 }
 
-pub(super) fn effects(change: &Transaction) -> &[Effect] {
-    match &change.what {
-        TransactionPayload::Change(effects) | TransactionPayload::Epoch { effects, .. } => effects,
-        TransactionPayload::Refusal(_) => &[],
-    }
-}
-
 /// Returns the node to which this change moves the group. A group stored on the quorum disk moves
 /// with the disk's ownership.
 fn move_target<'a>(change: &'a Transaction, group: &str) -> Option<&'a str> {
     let target = format!("groups/{group}/target");
-    effects(change).iter().find_map(|effect| match effect {
+    change.effects().iter().find_map(|effect| match effect {
         Effect::Set(key, node) if [target.as_str(), "cluster/disk_to"].contains(&key.as_str()) => {
             node.text()
         }
@@ -346,7 +339,7 @@ fn move_target<'a>(change: &'a Transaction, group: &str) -> Option<&'a str> {
 /// Returns whether this change moves a group to a node other than `to`. `above` is the group's key
 /// prefix.
 fn moves_elsewhere(change: &Transaction, above: &str, to: &str) -> bool {
-    let effects = effects(change).iter();
+    let effects = change.effects().iter();
     let mut about = effects.filter_map(|effect| match effect {
         Effect::Set(key, value) => Some((key.below(above)?, value.text())),
         Effect::Delete(key) => Some((key.below(above)?, None)),

@@ -7,6 +7,7 @@ use quorum_api::requests::Cancelled;
 use quorum_arbiter::host::now;
 use quorum_core::completion::{AbandonedChangeOutcome, Stage};
 use quorum_core::node::{ClientRequests, Delivery, QUEUE_TIME_MAX};
+use quorum_core::times::text::whole_ms;
 use quorum_core::verdict::{Condition, NodeDetails};
 
 impl PendingChange {
@@ -54,7 +55,7 @@ impl PendingRequests {
                 is_sent: cx.node.delivery(*ticket) != Delivery::Unsent,
                 left_s: QUEUE_TIME_MAX.saturating_sub(age).as_secs(),
             };
-            let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+            let age_ms = whole_ms(age);
             let since_ms = now.clock.wall_ms.checked_sub(age_ms);
             found.push(details.about(&cx.name_of(cx.me)).since(since_ms));
         }

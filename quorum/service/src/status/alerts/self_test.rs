@@ -13,9 +13,8 @@ use quorum_api::requests::{AlertTest, TestAlerts};
 use quorum_arbiter::process::threads::map_concurrently;
 use quorum_core::change::code;
 use quorum_core::views::Content;
+use quorum_host::tools::locate_executable;
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::time::Duration;
 
 impl Alerts {
@@ -106,7 +105,7 @@ impl Alerts {
 impl Agent {
     fn problem(&self) -> Option<String> {
         let (program, file) = (&self.program, &self.url_file);
-        if !program.is_empty() && !is_program(program) {
+        if !program.is_empty() && locate_executable(program).is_none() {
             let program = Content::Command.harmless_part(program);
             return Some(format!("program {program} was not found"));
         }
@@ -116,23 +115,11 @@ impl Agent {
         if let Err(why) = webhook::read_url(file) {
             return Some(why);
         }
-        if !is_program(webhook::PROGRAM) {
+        if locate_executable(webhook::PROGRAM).is_none() {
             return Some(format!("program {} was not found", webhook::PROGRAM));
         }
         webhook::is_world_readable(file).then(|| format!("every user can read the URL in {file}"))
     }
-}
-
-fn is_program(program: &str) -> bool {
-    let runs = |path: &Path| {
-        let found = std::fs::metadata(path);
-        found.is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o111 != 0)
-    };
-    if program.contains('/') {
-        return runs(&Path::new("/").join(program));
-    }
-    let dirs = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&dirs).any(|dir| runs(&dir.join(program)))
 }
 
 /// Collects the results of all nodes. A node that has not replied has failed the test.

@@ -6,6 +6,7 @@ use quorum_core::views::EVENTS;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::path::Path;
+use test_support::Scratch;
 
 /// An agent from the package `pacemaker-common` that writes a line to a file for each alert.
 const FILE_AGENT: &str = "/usr/share/pacemaker/alerts/alert_file.sh.sample";
@@ -65,7 +66,7 @@ fn debian_file_agent_handles_every_event() {
     if !Path::new(FILE_AGENT).exists() {
         return test_support::skip("it needs the package pacemaker-common");
     }
-    let output_file = std::env::temp_dir().join(format!("quorum-alerts-{}", std::process::id()));
+    let output_file = Scratch::vacant();
     let agent = Agent {
         program: FILE_AGENT.into(),
         to: output_file.display().to_string(),

@@ -4,8 +4,8 @@ use crate::status::{fencing, instances, listing, resources};
 use quorum_api::documents::Status;
 use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
-use quorum_core::database::{Database, Effect, Transaction, TransactionPayload, Value};
-use quorum_core::ids::{ClusterId, Epoch, Incarnation, NodeNumber, Position};
+use quorum_core::database::{Database, Effect, Transaction, Value};
+use quorum_core::ids::{ClusterId, Epoch, Incarnation, NodeNumber};
 use quorum_core::membership::DiskStatusUpdate;
 use quorum_core::node::Reports;
 use quorum_core::node::{Message, Node, NodeReport, Now, Origin};
@@ -54,23 +54,7 @@ fn database() -> Database {
     ]);
     let values = values.into_iter();
     let effects = values.map(|(key, value)| Effect::Set(key.parse().unwrap(), value));
-    let first = Transaction {
-        cluster: CLUSTER,
-        position: Position {
-            epoch: Epoch(1),
-            place: 1,
-        },
-        previous: Position::START,
-        at_ms: 0,
-        owner: NodeNumber(1),
-        who: String::new(),
-        reason: String::new(),
-        request: None,
-        what: TransactionPayload::Epoch {
-            mark: 1,
-            effects: effects.collect(),
-        },
-    };
+    let first = Transaction::first(CLUSTER, Epoch(1), 1, effects.collect());
     let mut database = Database::new();
     database.follow(&first).unwrap();
     database

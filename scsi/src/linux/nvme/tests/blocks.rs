@@ -8,8 +8,8 @@ use crate::wire::cdb::{Access, BlockRange, Command};
 use crate::wire::sense::Sense;
 use crate::wire::status::Status;
 use std::fs;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
+use test_support::Scratch;
 
 #[derive(Default)]
 struct Script {
@@ -53,19 +53,13 @@ impl Calls for Arc<Mutex<Script>> {
 }
 
 struct Host {
-    root: PathBuf,
+    root: Scratch,
     script: Arc<Mutex<Script>>,
 }
 
-impl Drop for Host {
-    fn drop(&mut self) {
-        drop(fs::remove_dir_all(&self.root));
-    }
-}
-
 impl Host {
-    fn new(test: &str) -> Self {
-        let root = std::env::temp_dir().join(format!("nvme-{test}-{}", std::process::id()));
+    fn new() -> Self {
+        let root = Scratch::vacant();
         let script = Arc::default();
         let host = Self { root, script };
         host.set("nsid", "1");
@@ -134,7 +128,7 @@ impl Host {
 
 #[test]
 fn a_write_is_split_at_the_transfer_limit_and_has_fua() {
-    let host = Host::new("split");
+    let host = Host::new();
     assert_eq!(host.write(0xffff_fff8, 20).unwrap().transferred, 20 * 512);
     let expected = [(1, [0xffff_fff8, 0, 0x4000_000f]), (1, [8, 1, 0x4000_0003])];
     assert_eq!(host.script().sent, expected);
@@ -145,7 +139,7 @@ fn a_write_is_split_at_the_transfer_limit_and_has_fua() {
 
 #[test]
 fn invalid_commands_never_reach_the_controller() {
-    let host = Host::new("invalid");
+    let host = Host::new();
     let (range, access) = (BlockRange::new(0, 2), Access::default());
     let short = host.execute(Command::Read { range, access }, Data::In(&mut [0; 512]));
     assert_eq!(short.unwrap().sense, Some(Sense::INVALID_FIELD_IN_CDB));
@@ -158,7 +152,7 @@ fn invalid_commands_never_reach_the_controller() {
 
 #[test]
 fn a_write_that_was_refused_or_not_sent_causes_no_wait() {
-    let host = Host::new("refused");
+    let host = Host::new();
     host.script().results = [Ok(0x4083), Ok(0x280), Ok(0x302), Err(Errno::EAGAIN)].into();
     let write = || host.write(0, 1);
     assert_eq!(write().unwrap().status, Status::RESERVATION_CONFLICT);
@@ -171,7 +165,7 @@ fn a_write_that_was_refused_or_not_sent_causes_no_wait() {
 #[test]
 fn a_lost_write_holds_back_the_host_for_its_slowest_controller() {
     for loss in [Err(Errno::EINTR), Ok(0x370), Ok(0x371), Ok(0x7c0)] {
-        let host = Host::new("lost");
+        let host = Host::new();
         host.set("device/nvme1/kato", "10");
         host.script().results = [loss].into();
         assert!(matches!(host.write(0, 1), Err(DeviceError::Transport(_))));
@@ -186,7 +180,7 @@ fn a_lost_write_holds_back_the_host_for_its_slowest_controller() {
 
 #[test]
 fn the_wait_for_a_dead_writer_starts_only_after_its_death() {
-    let host = Host::new("killed");
+    let host = Host::new();
     let noted = host.namespace().note_write(17 * TIMEOUT, Duration::MAX);
     host.script().now_s += 1000;
     assert!(host.is_ready(), "others may read beside a live writer");
@@ -199,7 +193,7 @@ fn the_wait_for_a_dead_writer_starts_only_after_its_death() {
 
 #[test]
 fn a_boot_counts_as_a_lost_write_only_for_the_log() {
-    let host = Host::new("boot");
+    let host = Host::new();
     host.script().now_s = 16;
     assert!(!host.is_ready() && host.may_register());
     host.script().now_s = 18;
@@ -209,7 +203,7 @@ fn a_boot_counts_as_a_lost_write_only_for_the_log() {
 #[test]
 fn an_unfit_namespace_is_refused_with_the_reason() {
     let refuses = |reason: &str, spoil: fn(&Host)| {
-        let host = Host::new("unfit");
+        let host = Host::new();
         spoil(&host);
         let error = host.write(0, 1).unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
@@ -230,7 +224,7 @@ fn an_unfit_namespace_is_refused_with_the_reason() {
 
 #[test]
 fn an_interrupted_write_is_busy_unless_the_controller_forbids_a_retry() {
-    let host = Host::new("interrupted");
+    let host = Host::new();
     host.script().results = [Ok(0x21), Ok(0x4021), Ok(0), Ok(0x4)].into();
     assert_eq!(host.write(0, 1).unwrap().status, Status::BUSY);
     assert_eq!(host.write(0, 1).unwrap().status, Status::CHECK_CONDITION);

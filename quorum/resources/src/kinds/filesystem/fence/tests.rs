@@ -24,13 +24,14 @@ use scsi::reservation::{
 use scsi::wire::transport_id::TransportId;
 use std::error::Error;
 use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
+use test_support::Scratch;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Script {
-    disk: PathBuf,
+    disk: Scratch,
     output: String,
 }
 
@@ -136,22 +137,20 @@ impl goldenscript::Runner for Script {
 }
 
 fn run(path: &Path) {
-    let name = path.file_name().unwrap().to_string_lossy();
-    let disk = std::env::temp_dir().join(format!("quorum-fence-{}-{name}", std::process::id()));
+    let disk = Scratch::vacant();
     let mut script = Script {
-        disk: disk.clone(),
+        disk,
         output: String::new(),
     };
     let ended = goldenscript::run(&mut script, path);
-    std::fs::remove_file(disk).unwrap();
     ended.unwrap();
 }
 
 #[test]
 fn disk_without_aptpl_is_released_while_another_host_is_registered() {
-    let disk = std::env::temp_dir().join(format!("quorum-fence-{}-no-aptpl", std::process::id()));
+    let disk = Scratch::vacant();
     let script = Script {
-        disk: disk.clone(),
+        disk,
         output: String::new(),
     };
     let position = Position {
@@ -169,14 +168,13 @@ fn disk_without_aptpl_is_released_while_another_host_is_registered() {
     let _answer = script.send("b", &register).unwrap();
     let given_back = fence.release();
     let state = script.state().unwrap();
-    std::fs::remove_file(disk).unwrap();
     given_back.unwrap();
     assert_eq!(state, "disk: ?=0xb2; free\n");
 }
 
 #[test]
 fn disk_without_preempt_and_abort_is_taken_over() {
-    let disk = std::env::temp_dir().join(format!("quorum-fence-{}-no-abort", std::process::id()));
+    let disk = Scratch::vacant();
     let fences = [("a", 7), ("b", 8)].map(|(nexus, place)| {
         let name = format!("emu:{}?nexus={nexus}&size=1M&behaviour=tgt", disk.display());
         let epoch = Epoch(1);
@@ -185,13 +183,12 @@ fn disk_without_preempt_and_abort_is_taken_over() {
     });
     let taken = fences.each_ref().map(|one| one.take(&mut |_| {}).is_ok());
     let held = fences.map(|one| one.verify().is_ok());
-    std::fs::remove_file(disk).unwrap();
     assert_eq!((taken, held), ([true, true], [false, true]));
 }
 
 /// Returns a disk and the fence of its nexus `a`.
-fn fenced_disk(test: &str) -> (Script, Fence) {
-    let disk = std::env::temp_dir().join(format!("quorum-fence-{}-{test}", std::process::id()));
+fn fenced_disk() -> (Script, Fence) {
+    let disk = Scratch::vacant();
     let script = Script {
         disk,
         output: String::new(),
@@ -210,7 +207,7 @@ fn fenced_disk(test: &str) -> (Script, Fence) {
 
 #[test]
 fn a_new_session_that_looks_like_the_old_one_is_asked_and_registered() {
-    let (script, mut fence) = fenced_disk("session");
+    let (script, mut fence) = fenced_disk();
     fence.take(&mut |_| {}).unwrap();
     let mut opened = OpenDisk::open(&script.name("new"), TIMEOUT).unwrap();
     let mut initiator = emulated::initiator("a");
@@ -238,12 +235,11 @@ fn a_new_session_that_looks_like_the_old_one_is_asked_and_registered() {
     let conflict = |nexus| quorum_host::conflict::describe(&script.name(nexus));
     assert!(conflict("b").unwrap().contains("reservation conflict"));
     assert_eq!(conflict("a"), None);
-    std::fs::remove_file(script.disk).unwrap();
 }
 
 #[test]
 fn a_disk_with_another_wwid_is_left_alone_and_fails_its_check() {
-    let (script, mut fence) = fenced_disk("replaced");
+    let (script, mut fence) = fenced_disk();
     fence.wwid = Some("naa.1".to_owned());
     for outcome in [
         fence.take(&mut |_| {}),
@@ -253,7 +249,6 @@ fn a_disk_with_another_wwid_is_left_alone_and_fails_its_check() {
         assert!(outcome.unwrap_err().0.contains("instead of naa.1"));
     }
     assert_eq!(script.state().unwrap(), "disk:; free\n");
-    std::fs::remove_file(script.disk).unwrap();
 }
 
 test_each_file::test_each_path! { in "./quorum/testscripts/fence" => run }

@@ -1,14 +1,13 @@
 use super::{Briefing, Definition, QCOW_MAGIC, definition_for_boot};
-use std::fs::{File, create_dir_all, remove_dir_all, write};
-use std::path::PathBuf;
+use std::fs::{File, write};
 use std::time::{Duration, SystemTime};
+use test_support::Scratch;
 
-struct ImageDirectory(PathBuf, Briefing);
+struct ImageDirectory(Scratch, Briefing);
 
 impl ImageDirectory {
-    fn new(name: &str) -> Self {
-        let directory = std::env::temp_dir().join(format!("quorum-{name}-{}", std::process::id()));
-        create_dir_all(&directory).unwrap();
+    fn new() -> Self {
+        let directory = Scratch::dir();
         Self(directory, Briefing::default())
     }
 
@@ -48,15 +47,9 @@ impl ImageDirectory {
     }
 }
 
-impl Drop for ImageDirectory {
-    fn drop(&mut self) {
-        remove_dir_all(&self.0).unwrap();
-    }
-}
-
 #[test]
 fn an_image_with_a_later_overlay_boots_only_by_the_operators_choice() {
-    let (directory, disk) = (ImageDirectory::new("overlays"), "<source file='@base'/>");
+    let (directory, disk) = (ImageDirectory::new(), "<source file='@base'/>");
     directory.write_image("base", "", 20);
     directory.write_image("committed", "base", 10);
     directory.write_image("other", "elsewhere", 30);
@@ -88,7 +81,7 @@ fn an_image_with_a_later_overlay_boots_only_by_the_operators_choice() {
 
 #[test]
 fn a_recorded_backup_is_no_overlay_and_hides_none() {
-    let (mut directory, disk) = (ImageDirectory::new("backups"), "<source file='@base'/>");
+    let (mut directory, disk) = (ImageDirectory::new(), "<source file='@base'/>");
     directory.write_image("base", "", 20);
     directory.write_image("scratch", "base", 40);
     directory.1.backups = vec![format!("{}/./scratch", directory.0.display())];
@@ -108,7 +101,7 @@ fn a_recorded_backup_is_no_overlay_and_hides_none() {
 
 #[test]
 fn a_device_that_a_foreign_guest_has_left_needs_a_choice() {
-    let mut directory = ImageDirectory::new("foreign");
+    let mut directory = ImageDirectory::new();
     let disk = "<source dev='@old'/><target dev='vda'/>";
     let new = format!(
         "<backingStore type='block'><source dev='{}/new'/></backingStore>",
@@ -127,7 +120,7 @@ fn a_device_that_a_foreign_guest_has_left_needs_a_choice() {
 
 #[test]
 fn a_pivot_that_was_not_recorded_is_noticed() {
-    let directory = ImageDirectory::new("pivots");
+    let directory = ImageDirectory::new();
     let copying = "<source file='@top'/><mirror type='file'><source file='@copy'/></mirror>";
     let backed =
         "<source file='@top'/><backingStore type='file'><source file='@base'/></backingStore>";

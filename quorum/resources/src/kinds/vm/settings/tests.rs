@@ -2,6 +2,7 @@ use super::super::{Machine, check_change};
 use super::{Definition, STRICT, Settings};
 use crate::kinds::Place;
 use std::collections::BTreeMap;
+use test_support::Scratch;
 
 const LUN: &str = "<disk type='block'><source dev='/dev/disk/by-id/wwn-1'/></disk>";
 const IMAGE: &str =
@@ -152,8 +153,7 @@ fn existing_hazards_are_tolerated_and_new_ones_refused() {
 
 #[test]
 fn fence_setting_leaves_luns_unreserved_only_for_legacy_guests() {
-    let folder = std::env::temp_dir().join(format!("quorum-guest-luns-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).unwrap();
+    let folder = Scratch::dir();
     let [one, two] = ["one", "two"].map(|name| format!("emu:{}/{name}?nexus=a", folder.display()));
     let luns = [&one, &two]
         .map(|lun| LUN.replace("/dev/disk/by-id/wwn-1", lun))
@@ -172,7 +172,6 @@ fn fence_setting_leaves_luns_unreserved_only_for_legacy_guests() {
     assert_eq!(reserved(&[(STRICT, "yes"), ("fence", &one)]), both);
     assert!(reserved(&[("fence", "none")]).is_empty());
     assert_eq!(reserved(&[("fence", &one)]), [one.as_str()]);
-    std::fs::remove_dir_all(folder).unwrap();
 }
 
 #[test]

@@ -82,10 +82,11 @@ fn resolve(path: &Path) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use test_support::Scratch;
 
     #[test]
     fn a_directory_behind_a_link_is_a_duplicate() {
-        let top = std::env::temp_dir().join(format!("qctl-links-{}", std::process::id()));
+        let top = Scratch::vacant();
         std::fs::create_dir_all(top.join("srv/db")).unwrap();
         std::os::unix::fs::symlink("srv", top.join("data")).unwrap();
         std::os::unix::fs::symlink("srv/db", top.join("db")).unwrap();
@@ -110,6 +111,5 @@ mod tests {
         assert_eq!(other_of("db").as_deref(), Some("db.disk"));
         assert_eq!(other_of("srv/not/yet").as_deref(), Some("new.disk"));
         assert_eq!(other_of("data/web"), None);
-        std::fs::remove_dir_all(top).unwrap();
     }
 }
