@@ -22,6 +22,7 @@ from transports import Iscsi
 # The array has number 3.
 NUMBERS = [1, 2, 4]
 SYSTEM = Path(WORK) / "root"
+CACHED_SYSTEM = debian.CACHE / "nginx/files"
 PACKAGES = "systemd-sysv,dbus,udev,kmod,iproute2,procps,open-iscsi,multipath-tools,nginx-light,curl"
 URL = f"iscsi://{PORTALS[1]}/iqn.2026-01.local.qctl:disk/0"
 # An emulated host boots much faster without these.
@@ -65,16 +66,23 @@ multipaths {{
 """
 
 
+def download(is_emulated: bool) -> None:
+    """Fills the cache of packages. That needs the machine's network, which the lab then leaves."""
+    if is_emulated:
+        debian.Kernel(Iscsi.suite)
+        debian.programs(guests.PACKAGES)
+    stamp = CACHED_SYSTEM.with_name("unpacked")
+    if not stamp.exists() or stamp.read_text() != PACKAGES:
+        shutil.rmtree(CACHED_SYSTEM, ignore_errors=True)
+        CACHED_SYSTEM.mkdir(parents=True)
+        options = "--variant=minbase", f"--include={PACKAGES}"
+        run("debootstrap", *options, "bookworm", CACHED_SYSTEM, stdout=subprocess.DEVNULL)
+        stamp.write_text(PACKAGES)
+
+
 def build_system(program: Path) -> None:
     """Makes the hosts' root, with the program and the unit of qctl's package."""
-    cached, stamp = debian.CACHE / "nginx/files", debian.CACHE / "nginx/unpacked"
-    if not stamp.exists() or stamp.read_text() != PACKAGES:
-        shutil.rmtree(cached, ignore_errors=True)
-        cached.mkdir(parents=True)
-        options = "--variant=minbase", f"--include={PACKAGES}"
-        run("debootstrap", *options, "bookworm", cached, stdout=subprocess.DEVNULL)
-        stamp.write_text(PACKAGES)
-    run("cp", "--archive", cached, SYSTEM)
+    run("cp", "--archive", CACHED_SYSTEM, SYSTEM)
     shutil.rmtree(SYSTEM / "var/cache/apt")
     (SYSTEM / "etc/machine-id").write_text("")
     shutil.copy(program, SYSTEM / "usr/bin/qctl")
