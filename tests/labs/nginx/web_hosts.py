@@ -242,6 +242,8 @@ def emulated(program: Path, stack: ExitStack) -> Site:
     guests.put_modules(SYSTEM / "modules/array", kernel.modules(iscsi.array_modules))
     guests.build_fabrics()
     array = Host(ARRAY_NUMBER, print)
+    # LIO's PREEMPT spins until its victim's own reservation command has ended, which needs a CPU.
+    array.options += " -smp 2"
     ip([f"link set to-{array.name} nomaster"])
     stack.callback(array.take_power)
     array.boot()
