@@ -198,3 +198,56 @@ fn lost_link_is_reported_by_a_standby_and_moves_an_owners_service() {
         },
     );
 }
+
+#[test]
+fn clients_learn_of_a_new_mac_and_of_a_link_that_returns() {
+    on_two_hosts(
+        "clients_learn_of_a_new_mac_and_of_a_link_that_returns",
+        |world| {
+            shell("ip address add 10.9.0.100/24 dev lan");
+            let mut owner = start_with(world, 1, "10.9.0.50/24", &["--interface=eth0"]);
+            owner.until("command-started");
+            for change in [
+                "address 02:00:00:00:00:aa",
+                "down; sleep 0.2; ip -n h1 link set eth0 up",
+            ] {
+                shell(&format!(
+                    "ip neighbour replace 10.9.0.50 dev lan lladdr 02:00:00:00:00:99 nud stale
+                 ip -n h1 link set eth0 {change}"
+                ));
+                until("the announcement and the route", || {
+                    let known = shell("ip neighbour show 10.9.0.50; ip -n h1 route");
+                    (known.contains("02:00:00:00:00:aa") && known.contains("10.9.0.0/24"))
+                        .then_some(())
+                });
+            }
+        },
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn owner_reports_a_rival_and_gives_up_without_its_own_network() {
+    on_two_hosts(
+        "owner_reports_a_rival_and_gives_up_without_its_own_network",
+        |world| {
+            let mut owner = start(world, 1, &[]);
+            owner.until("command-started");
+            // A claim during the first two seconds would be that of a previous holder.
+            shell(&format!(
+                "sleep 3; ip -n h2 address add {IP}/32 dev eth0
+             ip netns exec h2 sysctl -qw net.ipv4.conf.eth0.arp_notify=1
+             ip -n h2 link set eth0 address 02:00:00:00:00:22
+             ip -n h1 address delete 10.0.0.1/24 dev eth0"
+            ));
+            let (code, printed) = owner.wait_for_exit();
+            assert_eq!(code, Some(36), "{printed}");
+            assert!(printed.contains("has lost its own address"), "{printed}");
+            let events = format!("{:?}", owner.seen);
+            assert!(
+                events.contains("02:00:00:00:00:22 is also using"),
+                "{events}"
+            );
+        },
+    );
+}

@@ -123,6 +123,11 @@ impl Address {
         lock(&self.floating).check()
     }
 
+    /// Returns a warning about a neighbour that claims the address too.
+    pub(super) fn conflict_warning(&self) -> Option<String> {
+        lock(&self.floating).conflict_warning()
+    }
+
     /// Takes the address for as long as `ownership` is proved, after a probe of `within`. Returns
     /// whether this host lacked it. `on_lapse` gets the result of the withdrawal at that deadline.
     pub(super) fn take(

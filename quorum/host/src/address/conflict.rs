@@ -61,7 +61,8 @@ pub(super) enum OutgoingPacket {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ConflictDetector {
     begun: Instant,
-    /// The number of repeated announcements so far.
+    /// When the last series of announcements began, and how many repetitions it has had.
+    series_begun: Instant,
     announced: usize,
     next: Option<Instant>,
     /// The MAC of a lost cluster node that still claims the address.
@@ -94,6 +95,7 @@ impl ConflictDetector {
     pub(super) fn new(begun: Instant, lost: Option<Mac>) -> Self {
         let mut detector = Self {
             begun,
+            series_begun: begun,
             announced: 0,
             next: None,
             lost,
@@ -120,7 +122,13 @@ impl ConflictDetector {
             return Some(at + CONTESTED_INTERVAL);
         }
         let after = REANNOUNCE_AFTER_S.get(self.announced)?;
-        Some(self.begun + Duration::from_secs(*after))
+        Some(self.series_begun + Duration::from_secs(*after))
+    }
+
+    /// Schedules the repetitions of another announcement that was just sent.
+    pub(super) fn repeat_announcement(&mut self, at: Instant) {
+        (self.series_begun, self.announced) = (at, 0);
+        self.next = self.next_announcement(at);
     }
 
     /// Handles a neighbour's claim to the address. Returns whether the neighbour held the address

@@ -7,11 +7,16 @@ use super::{
     Interface, Network, PROBE_TIMEOUT, address_error, on_link_networks, probe_and_add, rtnetlink,
     withdraw,
 };
+use crate::clock::now;
 use crate::{Outcome, Trouble};
+use quorum_protocol::Instant;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// How long a tool such as `netplan apply` may leave an interface without its own address.
+const RECONFIGURATION_MAX: Duration = Duration::from_secs(3);
 
 /// A callback for the moment at which a neighbour contests the address.
 pub type Listener = Arc<dyn Fn() + Send + Sync>;
@@ -62,6 +67,10 @@ pub struct Floating {
     last_on: Option<String>,
     guardian: Option<Guardian>,
     is_unfit: bool,
+    /// Whether the last take found the host on the address's network, and so added no route.
+    needs_host_network: bool,
+    /// Since when each check has found the host off that network.
+    off_network_since: Option<Instant>,
 }
 
 impl Floating {
@@ -85,6 +94,8 @@ impl Floating {
             last_on: None,
             guardian: None,
             is_unfit: false,
+            needs_host_network: false,
+            off_network_since: None,
         })
     }
 
@@ -196,7 +207,8 @@ impl Floating {
         let mut all = interfaces.iter();
         if let Some(interface) = all.find(|known| known.find(address).is_some()) {
             self.last_on = Some(interface.name.clone());
-            return interface.fault().map_or(Ok(()), Err);
+            interface.fault().map_or(Ok(()), Err)?;
+            return self.check_host_network(interface);
         }
         let is_there = |name: &String| interfaces.iter().any(|known| known.name == *name);
         Err(Trouble(match &self.last_on {
@@ -208,6 +220,21 @@ impl Floating {
             }
             None => format!("{address} is not on this host"),
         }))
+    }
+
+    /// Fails if the host has left the address's network, so that no reply reaches a client.
+    fn check_host_network(&mut self, interface: &Interface) -> Outcome {
+        if !self.needs_host_network || self.unrouted_network(interface) == Ok(None) {
+            self.off_network_since = None;
+            return Ok(());
+        }
+        if now() < *self.off_network_since.get_or_insert_with(now) + RECONFIGURATION_MAX {
+            return Ok(());
+        }
+        let (name, network) = (&interface.name, self.settings.wanted);
+        Err(Trouble(format!(
+            "{name} has lost its own address in the network of {network}"
+        )))
     }
 
     fn on_link_networks(&self) -> Vec<(usize, Network)> {
@@ -329,6 +356,7 @@ impl Floating {
             lost_nodes: self.settings.lost_nodes.clone(),
         };
         self.last_on = Some(interface.name.clone());
+        (self.needs_host_network, self.off_network_since) = (network.is_none(), None);
         Ok((guarded, wire, lost))
     }
 

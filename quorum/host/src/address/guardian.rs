@@ -1,5 +1,5 @@
 //! A thread that keeps an address on this host: it announces the address, restores it at once if it
-//! is removed, and detects conflicts with neighbours.
+//! is removed, follows changes of its interface, and detects conflicts with neighbours.
 //!
 //! Network configuration tools, such as `networkctl reconfigure` and `netplan apply`, remove every
 //! address that they did not add. Another process of ours also removes the address when its service
@@ -103,6 +103,7 @@ impl Guardian {
         });
         let watch = GuardianThread {
             shared: Arc::clone(&shared),
+            link: wire.as_ref().map(|wire| (wire.index, wire.mac())),
             wire,
             changes,
             end,
@@ -160,6 +161,8 @@ impl Shared {
 struct GuardianThread {
     shared: Arc<Shared>,
     wire: Option<NeighbourSocket>,
+    /// The index and the MAC that the neighbours know, unless the link has failed since.
+    link: Option<(usize, Option<Mac>)>,
     changes: Option<Changes>,
     end: PipeReader,
     ring: Option<Listener>,
@@ -181,7 +184,9 @@ impl GuardianThread {
             if let Some(guarded) = shared.guarded.as_ref().filter(|_| has_changed) {
                 // If the address cannot be restored, the next check reports that.
                 let is_back = guarded.restore_if_missing(&mut state) == Ok(true);
-                self.reopen_if_recreated(guarded, is_back);
+                if self.follow_interface(guarded, is_back) {
+                    state.detector.repeat_announcement(now());
+                }
             }
             let had_rival = state.detector.recent_claimant(now()).is_some();
             let holder = self.receive_claims(&mut state, has_changed);
@@ -229,23 +234,28 @@ impl GuardianThread {
         polled.first().is_some_and(|end| end.any() != Some(true))
     }
 
-    /// Reopens the socket if the interface was recreated under the same name.
-    fn reopen_if_recreated(&mut self, guarded: &GuardedAddress, is_back: bool) {
+    /// Adapts the route and the socket to the interface as it is now. If neighbours may have a
+    /// wrong MAC for the address, or none, it announces the address and returns `true`.
+    fn follow_interface(&mut self, guarded: &GuardedAddress, is_back: bool) -> bool {
         let interfaces = Interface::all().unwrap_or_default();
-        let Some(interface) = interfaces.iter().find(|known| known.name == guarded.on) else {
-            return;
+        let has_it = |known: &&Interface| known.find(guarded.address).is_some();
+        let working = (interfaces.iter().find(has_it)).filter(|known| known.fault().is_none());
+        let link = working.map(|known| (known.index(), known.mac()));
+        let is_new = std::mem::replace(&mut self.link, link) != link;
+        let Some(interface) = working.filter(|_| guarded.record.is_wanted()) else {
+            return false;
         };
-        if self.wire.as_ref().map(|wire| wire.index) != Some(interface.index()) {
-            self.wire = NeighbourSocket::open(interface, guarded.address)
-                .ok()
-                .flatten();
-            let _ignored = self.wire.as_ref().map(NeighbourSocket::set_nonblocking);
+        // An interface that is taken down keeps its IPv4 addresses, but loses its routes.
+        let add_route = |network| rtnetlink::add_route(interface.index(), network);
+        let _tried_again_after_the_next_change = guarded.network.map(add_route);
+        if !is_new && !is_back {
+            return false;
         }
-        if is_back && let Some(wire) = &self.wire {
-            // Announce the address again, because neighbours that asked for it while it was missing
-            // got no reply.
-            let _lost = wire.announce();
-        }
+        self.wire = NeighbourSocket::open(interface, guarded.address)
+            .and_then(|wire| wire.map(|it| it.set_nonblocking().map(|()| it)).transpose())
+            .unwrap_or_default();
+        let _it_is_repeated = self.wire.as_ref().map(NeighbourSocket::announce);
+        true
     }
 
     /// Processes pending claims, and returns the neighbour that held the address before this host.

@@ -67,6 +67,14 @@ impl NeighbourSocket {
         }))
     }
 
+    /// Returns the MAC that the interface had when the socket was opened.
+    pub(super) const fn mac(&self) -> Option<Mac> {
+        match self.own {
+            LocalAddress::Ethernet(own) => Some(own),
+            LocalAddress::InfiniBand(_) => None,
+        }
+    }
+
     /// Probes, and returns the neighbour that has the address or is about to take it.
     pub(super) fn probe(&self, within: Duration) -> io::Result<Option<Mac>> {
         if matches!(self.own, LocalAddress::InfiniBand(_)) {
