@@ -119,11 +119,10 @@ fn a_stop_mark_follows_a_complete_unmount() {
 }
 
 #[test]
-fn a_check_fails_once_the_file_system_is_read_only() {
+fn the_service_stops_once_its_file_system_is_read_only() {
     with_volume(|world, volume| {
-        let check = ["--check=true", "--check-interval=100ms"];
-        let mut qctl = volume.arbitrate(world, &check, &["sleep", "600"]);
-        assert_eq!(qctl.until("health")["passing"], true);
+        let mut qctl = volume.arbitrate(world, &[], &["sleep", "600"]);
+        qctl.until("command-started");
         until("a remount between two checks", || {
             let mut remount = Command::new("mount");
             remount.args(["-o", "remount,ro"]).arg(&volume.target);

@@ -544,7 +544,7 @@ events! {
 
     /// The result of a health check has changed.
     Health {
-        /// `command` for `--check`, or `address`.
+        /// `command` for `--check`, `address` or `mount`.
         subject: String,
         /// Whether the check passes.
         passing: bool,

@@ -217,7 +217,7 @@ impl LiveStatus {
         );
         page.gauge(
             "qctl_health_check_failing",
-            "1 while the command or its address does not pass its health check.",
+            "1 while the command, its address or its mount fails a check.",
             &[(disk, f64::from(state.checks.values().any(|passes| !passes)))],
         );
         let verdict = (state.stage == Stage::Contending).then(|| presence.takeover.name());

@@ -100,7 +100,7 @@ for a parked disk ten times per defend interval, and immediately on SIGUSR1.
 Exit status:
   0    stopped cleanly
   24   another node holds the disk
-  36   CMD was stopped because --check kept failing, or its address was lost
+  36   CMD was stopped because --check, its address or its mount kept failing
   106  this node was the owner and lost the disk
   107  nothing was started because the disk is in use on this host (mounted
        here or in a container, used for swap, or held), or does not protect

@@ -1,4 +1,4 @@
-//! Ties `--address` and `--check` to the command: both last while it runs and is not frozen.
+//! Ties the address and the health checks to the command: they last while it runs and is not frozen.
 //!
 //! The address is changed on the main loop, so that no later step can overtake that. The loop waits
 //! for its probe, but for only a fraction of the time within which it must feed the arbiter.
@@ -9,19 +9,19 @@ use crate::arbitrate::health::Watcher;
 use crate::arbitrate::record::What;
 use crate::common::exit::{Exit, Failure};
 use quorum_arbiter::process::threads;
-use quorum_arbiter::site::mount::Mount;
 use quorum_arbiter::term::Tenant as _;
+use quorum_host::Trouble;
 use quorum_host::address::PROBE_TIMEOUT;
-use quorum_host::{Trouble, shutdown};
 use quorum_protocol::health_check::{Attempt, Limits, Readiness, Verdict};
 use quorum_protocol::tenancy::{Input, Phase};
-use std::cell::Cell;
+use std::cell::RefCell;
+use std::io;
 use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-/// The interval between two checks of the address, and between two of its rehearsals.
-const ADDRESS_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval of the tests that need no program, and of the address's rehearsals.
+const TEST_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What belongs to the command besides its processes.
 #[derive(Default)]
@@ -54,8 +54,10 @@ pub(super) enum Update {
     Obstacle(Option<Trouble>),
     /// A new verdict of `--check`.
     Checked(Verdict),
-    /// A new verdict on the address.
-    AddressChecked(Verdict),
+    /// A new verdict on the address or the file system.
+    Tested(&'static str, Verdict),
+    /// A warning about a neighbour that claims the address too.
+    Conflict(String),
     /// Why the address cannot be taken again for a thaw.
     Unusable(Trouble),
 }
@@ -79,7 +81,7 @@ impl Session<'_> {
         let (is_wanted, wanted) = channel();
         let rehearse = move || {
             let mut reported = None;
-            while wanted.recv_timeout(ADDRESS_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            while wanted.recv_timeout(TEST_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 let obstacle = address.rehearse().err();
                 if std::mem::replace(&mut reported, obstacle.clone()) != obstacle {
                     send(Update::Obstacle(obstacle));
@@ -129,44 +131,31 @@ impl Session<'_> {
         if self.term.phase() != Phase::Owning || !self.service.watchers.is_empty() {
             return;
         }
-        let passed = Readiness::Passed(0);
         let check = self.args.health.check.clone().map(|program| {
             let (limits, send) = (self.args.health.limits(), self.service_sender());
             let readiness = if self.service.has_passed {
-                passed
+                Readiness::Passed(0)
             } else {
                 Readiness::Awaited
             };
-            let find_fault = file_system_check(self.args.mount.as_ref());
-            let attempt = move |cancelled: &AtomicBool| {
-                find_fault().map_or_else(|| program.run(limits.timeout, cancelled), Attempt::Failed)
-            };
+            let attempt = move |cancelled: &AtomicBool| program.run(limits.timeout, cancelled);
             Watcher::start((limits, readiness), attempt, move |it| {
                 send(Update::Checked(it));
             })
         });
         let address = self.service.address.clone().map(|address| {
-            let limits = Limits {
-                interval: ADDRESS_INTERVAL,
-                ..Limits::DEFAULT
-            };
-            let attempt = move |_: &AtomicBool| match address.check() {
-                Ok(()) => Attempt::Passed,
-                Err(why) => Attempt::Failed(why.0),
-            };
-            let (send, mut has_failed) = (self.service_sender(), false);
-            Watcher::start((limits, passed), attempt, move |verdict| {
-                has_failed |= verdict != Verdict::Passing;
-                if has_failed {
-                    send(Update::AddressChecked(verdict));
+            let (send, warned) = (self.service_sender(), RefCell::new(None));
+            self.watch_part("address", move || {
+                let warning = address.conflict_warning();
+                if warned.replace(warning.clone()) != warning {
+                    warning.map(Update::Conflict).into_iter().for_each(&send);
                 }
+                Some(address.check().err()?.0)
             })
         });
-        match check
-            .into_iter()
-            .chain(address)
-            .collect::<std::io::Result<_>>()
-        {
+        let mount = (self.args.mount.clone())
+            .map(|mount| self.watch_part("mount", move || mount.find_fault()));
+        match [check, address, mount].into_iter().flatten().collect() {
             Ok(watchers) => self.service.watchers = watchers,
             Err(error) => {
                 self.give_up_service(sick_error(&format!("it cannot be checked: {error}")));
@@ -174,12 +163,32 @@ impl Session<'_> {
         }
     }
 
+    /// Starts to test a part of the service, about which nothing is reported until it fails.
+    fn watch_part(
+        &self,
+        subject: &'static str,
+        find_fault: impl Fn() -> Option<String> + Send + 'static,
+    ) -> io::Result<Watcher> {
+        let limits = Limits {
+            interval: TEST_INTERVAL,
+            ..Limits::DEFAULT
+        };
+        let attempt = move |_: &AtomicBool| find_fault().map_or(Attempt::Passed, Attempt::Failed);
+        let (send, mut has_failed) = (self.service_sender(), false);
+        Watcher::start((limits, Readiness::Passed(0)), attempt, move |verdict| {
+            has_failed |= verdict != Verdict::Passing;
+            if has_failed {
+                send(Update::Tested(subject, verdict));
+            }
+        })
+    }
+
     /// Ends the checks, and removes the address.
     pub(super) fn withdraw_service(&mut self) {
         if let Some(withdrawn) = self.service.address.as_ref().map(Address::withdraw) {
             self.report_withdrawal(withdrawn);
         }
-        // A check program could keep the file system busy.
+        // A check could keep the file system busy.
         let within = (self.args.mount.as_ref()).map_or(Duration::ZERO, |_| self.stop_time / 2);
         (self.service.watchers.drain(..)).for_each(|watcher| watcher.stop(within));
     }
@@ -195,15 +204,19 @@ impl Session<'_> {
                 self.service.has_passed |= verdict == Verdict::Passing;
                 self.on_verdict("command", verdict);
             }
-            Update::AddressChecked(verdict) if is_watched => self.on_verdict("address", verdict),
+            Update::Tested(subject, verdict) if is_watched => self.on_verdict(subject, verdict),
+            Update::Conflict(warning) => self.print_remark(&format!("warning: {warning}")),
             Update::Unusable(why) => self.give_up_service(address::unusable_error(&why)),
-            Update::Obstacle(_) | Update::Checked(_) | Update::AddressChecked(_) => {}
+            Update::Obstacle(_) | Update::Checked(_) | Update::Tested(..) => {}
         }
     }
 
     fn on_verdict(&mut self, subject: &str, verdict: Verdict) {
         let words = match &verdict {
             Verdict::Passing => "its health check passes".to_owned(),
+            Verdict::Failing(why) if subject == "command" && !self.service.has_passed => {
+                format!("it is starting, and its health check does not pass yet: {why}")
+            }
             Verdict::Failing(why) => format!("its health check does not pass: {why}"),
             Verdict::Exhausted { why, .. } => why.clone(),
         };
@@ -242,22 +255,6 @@ impl Session<'_> {
         if let Some(address) = self.service.address.as_ref().map(|it| it.ip.to_string()) {
             self.print(What::Address { address, present });
         }
-    }
-}
-
-/// Returns a check that names a file system which has ceased to accept writes. A service that only
-/// reads during its own check would not notice that.
-fn file_system_check(mount: Option<&Mount>) -> impl Fn() -> Option<String> + use<> {
-    let directory = mount.map(|mount| mount.directory().to_owned());
-    let was_writable = Cell::new(false);
-    move || {
-        let at = directory.as_ref()?;
-        let is_writable = shutdown::is_writable(at);
-        was_writable.set(was_writable.get() || is_writable);
-        (was_writable.get() && !is_writable).then(|| {
-            let at = at.display();
-            format!("{at} is no longer writable; see the kernel log for the error")
-        })
     }
 }
 

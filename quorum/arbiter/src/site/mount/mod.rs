@@ -38,6 +38,7 @@ use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -61,6 +62,8 @@ pub struct Mount {
     mounted_at: Arc<Mutex<Option<PathBuf>>>,
     /// The record of that mount. Never locked during a call that can hang.
     record: Arc<Mutex<Option<RecordFile>>>,
+    /// Whether that mount began writable. Some kinds of file system never are.
+    was_writable: Arc<AtomicBool>,
 }
 
 /// The devices that an arbitration may mount.
@@ -96,6 +99,7 @@ impl FromStr for Mount {
             target,
             mounted_at: Arc::default(),
             record: Arc::default(),
+            was_writable: Arc::default(),
         })
     }
 }
@@ -147,12 +151,21 @@ impl Mount {
         *mounted_at = unattached.is_none().then(|| resolved.clone());
         self.record_and_attach(&permit.site, unattached, &target, &resolved)
             .inspect_err(|_| self.undo(&mut mounted_at))?;
+        (self.was_writable).store(shutdown::is_writable(&resolved), Ordering::Release);
         *mounted_at = Some(resolved);
         let listed = self
             .listed()
             .ok()
             .filter(|_| mounting.driver == Driver::AUTOMATIC);
         Ok(listed.map_or_else(|| mounting.driver.name.to_owned(), |it| it.driver))
+    }
+
+    /// Says so if the mounted file system has ceased to accept writes. The command may keep running
+    /// on it, and even pass a check that only reads.
+    pub fn find_fault(&self) -> Option<String> {
+        let at = self.target.display();
+        (self.was_writable.load(Ordering::Acquire) && !shutdown::is_writable(&self.target))
+            .then(|| format!("{at} is no longer writable; see the kernel log for the error"))
     }
 
     /// Returns the kernel's entry for this process's mount.
