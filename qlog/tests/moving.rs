@@ -1,12 +1,13 @@
 //! Of a log and its copy, at most one accepts an owner, wherever a move or a salvage is cut short.
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
+use crate::repair::Contents;
 use qlog::inspect::{CopyState, inspect};
 use qlog::maintenance::{Follower, MoveError, finish_move, move_log, peek_any};
 use qlog::storage::MemoryStorage;
 use qlog::{
-    ActivateError, Claim, Cluster, Entry, Fencing, Format, Inactive, Log, Lsn, OpenError, Owner,
-    Replay, Storage, activate,
+    ActivateError, Claim, Cluster, Fencing, Format, Inactive, Log, OpenError, Owner, Replay,
+    Storage, activate,
 };
 use std::io;
 use std::sync::Arc;
@@ -52,19 +53,6 @@ impl Storage for Mortal {
 
     fn flush(&self) -> io::Result<()> {
         self.step().and_then(|()| self.0.flush())
-    }
-}
-
-#[derive(Default)]
-struct Contents(Vec<u8>);
-
-impl Replay for Contents {
-    fn checkpoint(&mut self, _upto: Lsn, state: &[u8]) {
-        self.0 = state.to_vec();
-    }
-
-    fn record(&mut self, entry: Entry<'_>) {
-        self.0.extend(entry.bytes);
     }
 }
 

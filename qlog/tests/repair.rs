@@ -79,7 +79,7 @@ impl Storage for Disk {
 
 /// All records, joined.
 #[derive(Default)]
-struct Contents(Vec<u8>);
+pub(crate) struct Contents(pub(crate) Vec<u8>);
 
 impl Replay for Contents {
     fn checkpoint(&mut self, _upto: Lsn, state: &[u8]) {

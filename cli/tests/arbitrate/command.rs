@@ -6,6 +6,7 @@ use crate::lateness::retry_if_late;
 use crate::processes::{
     guard_of, remove_guard, signal_all, stop_all_that_match_qctl, until_guard_has_listed,
 };
+use crate::running::RunningProcess;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::io::{Read, Write};
@@ -156,12 +157,7 @@ fn command_that_ignores_sigterm_is_killed_after_the_grace_period() {
 fn when_qctl_is_killed_its_command_and_all_descendants_die() {
     retry_if_late(|| {
         let world = World::new();
-        let mut qctl = world.start(1, &[], &["sh", "-c", &process_tree_script(&world)]);
-        qctl.until("command-started");
-        let (child, deep) = (
-            world.wait_for_number_in_file("child"),
-            world.wait_for_number_in_file("deep"),
-        );
+        let (qctl, child, deep) = start_process_tree(&world, &[]);
         assert!(is_alive(child) && is_alive(deep));
         qctl.signal(Signal::SIGKILL);
         until_dead(child);
@@ -174,21 +170,22 @@ fn when_qctl_is_killed_its_command_and_all_descendants_die() {
 fn when_the_keeper_is_killed_nothing_is_left_and_the_disk_is_released() {
     retry_if_late(|| {
         let world = World::new();
-        let mut qctl = world.start(1, &[], &["sh", "-c", &process_tree_script(&world)]);
-        qctl.until("command-started");
-        let (child, deep) = (
-            world.wait_for_number_in_file("child"),
-            world.wait_for_number_in_file("deep"),
-        );
-        let stat = std::fs::read_to_string(format!("/proc/{child}/stat")).unwrap();
-        let keeper = stat.rsplit_once(") ").unwrap().1.split(' ').nth(1).unwrap();
-        kill(Pid::from_raw(keeper.parse().unwrap()), Signal::SIGKILL).unwrap();
+        let (mut qctl, child, deep) = start_process_tree(&world, &[]);
+        kill(Pid::from_raw(parent(child)), Signal::SIGKILL).unwrap();
         assert_eq!(qctl.until("stopped")["reason"], "released");
         assert_eq!(qctl.wait_for_exit().0, Some(128 + 9));
         until_dead(child);
         until_dead(deep);
         assert_eq!(world.registrations(), 0);
     });
+}
+
+/// Starts an owner, and returns it with the ids of its command and of a distant descendant.
+fn start_process_tree(world: &World, options: &[&str]) -> (RunningProcess, i32, i32) {
+    let mut qctl = world.start(1, options, &["sh", "-c", &process_tree_script(world)]);
+    qctl.until("command-started");
+    let [child, deep] = ["child", "deep"].map(|name| world.wait_for_number_in_file(name));
+    (qctl, child, deep)
 }
 
 /// Returns the parent of `pid`. The parent of an owner's command is its keeper process.
@@ -202,10 +199,7 @@ fn parent(pid: i32) -> i32 {
 fn leave_orphan(world: &World, options: &[&str]) -> i32 {
     let mut qctl = world.start(1, options, &["sh", "-c", &process_tree_script(world)]);
     qctl.until("command-started");
-    let (child, deep) = (
-        world.wait_for_number_in_file("child"),
-        world.wait_for_number_in_file("deep"),
-    );
+    let [child, deep] = ["child", "deep"].map(|it| world.wait_for_number_in_file(it));
     let keeper = parent(child);
     // Suspend qctl, so that it cannot kill the processes that the keeper leaves behind.
     remove_guard(qctl.pid(), || qctl.signal(Signal::SIGSTOP));
@@ -372,10 +366,7 @@ fn suspended_keeper_and_command_are_killed_on_disk_loss() {
         let world = World::new();
         let mut first = world.start(1, &[], &["sh", "-c", &process_tree_script(&world)]);
         first.until("command-started");
-        let (child, deep) = (
-            world.wait_for_number_in_file("child"),
-            world.wait_for_number_in_file("deep"),
-        );
+        let [child, deep] = ["child", "deep"].map(|it| world.wait_for_number_in_file(it));
         kill(Pid::from_raw(parent(child)), Signal::SIGSTOP).unwrap();
         let mut second = world.start(2, &["--wait"], &[]);
         second.until("waiting");
@@ -393,16 +384,7 @@ fn suspended_keeper_and_command_are_killed_on_disk_loss() {
 fn suspended_keeper_does_not_survive_a_normal_stop() {
     retry_if_late(|| {
         let world = World::new();
-        let mut qctl = world.start(
-            1,
-            &["--grace=100ms"],
-            &["sh", "-c", &process_tree_script(&world)],
-        );
-        qctl.until("command-started");
-        let (child, deep) = (
-            world.wait_for_number_in_file("child"),
-            world.wait_for_number_in_file("deep"),
-        );
+        let (mut qctl, child, deep) = start_process_tree(&world, &["--grace=100ms"]);
         kill(Pid::from_raw(parent(child)), Signal::SIGSTOP).unwrap();
         qctl.signal(Signal::SIGTERM);
         assert_eq!(qctl.until("stopped")["reason"], "released");
@@ -484,10 +466,7 @@ fn suspended_owner_loses_its_command_before_takeover_and_exits_106() {
         let world = World::new();
         let mut first = world.start(1, &[], &["sh", "-c", &process_tree_script(&world)]);
         first.until("command-started");
-        let (child, deep) = (
-            world.wait_for_number_in_file("child"),
-            world.wait_for_number_in_file("deep"),
-        );
+        let [child, deep] = ["child", "deep"].map(|it| world.wait_for_number_in_file(it));
         let mut second = world.start(2, &["--wait"], &[]);
         second.until("waiting");
         remove_guard(first.pid(), || first.signal(Signal::SIGSTOP));

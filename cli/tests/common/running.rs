@@ -113,6 +113,11 @@ impl RunningProcess {
         self.emulated_disks.iter().map(lock).collect()
     }
 
+    /// Waits until `qctl target serve` listens, and returns its URL.
+    pub(crate) fn until_listening(&mut self) -> String {
+        self.until("listening")["url"].as_str().unwrap().to_owned()
+    }
+
     /// Waits for the process to exit, and returns its exit code and unread output.
     pub(crate) fn wait_for_exit(&mut self) -> (Option<i32>, String) {
         let status = until("qctl to end", || self.process.try_wait().unwrap());

@@ -12,10 +12,7 @@ fn a_log_does_not_move_onto_the_disk_that_its_contenders_reserve() {
     );
     serve.arg("--file").arg(&disk);
     let mut server = RunningProcess::spawn(serve);
-    let url = server.until("listening")["url"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let url = server.until_listening();
     let log = log.to_str().unwrap();
     let create = ["log", "create", log, "--size=4MiB", "--cluster=db"];
     assert_eq!(hosts.run(1, &create).0, Some(0));

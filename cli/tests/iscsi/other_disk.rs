@@ -13,10 +13,7 @@ fn serve(hosts: &Hosts, serial: &str, portal: &str) -> (RunningProcess, String) 
     serve.arg(format!("--file={}", hosts.file(serial).display()));
     serve.args(["--serial", serial, "--listen", portal]);
     let mut server = RunningProcess::spawn(serve);
-    let url = server.until("listening")["url"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let url = server.until_listening();
     (server, url)
 }
 

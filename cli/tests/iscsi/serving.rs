@@ -210,10 +210,7 @@ fn registrations_with_aptpl_survive_the_target_and_the_others_do_not() {
         let listen = format!("--listen=127.0.0.1:{port}");
         let args = ["target", "serve", "--size=8MiB", &file, &listen];
         let mut server = RunningProcess::spawn(hosts.qctl(0, &args));
-        let url = server.until("listening")["url"]
-            .as_str()
-            .unwrap()
-            .to_owned();
+        let url = server.until_listening();
         (server, url)
     };
     let keys = |url: &str| {

@@ -195,10 +195,7 @@ impl<'a> Scene<'a> {
             }
         });
         let mut _server = RunningProcess::spawn(serve);
-        let url = _server.until("listening")["url"]
-            .as_str()
-            .unwrap()
-            .to_owned();
+        let url = _server.until_listening();
         let scene = Self {
             hosts,
             url,

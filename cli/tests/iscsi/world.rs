@@ -95,10 +95,7 @@ impl Disk {
             .arg(own_target_name())
             .args(args);
         let mut server = RunningProcess::spawn(serve);
-        let url = server.until("listening")["url"]
-            .as_str()
-            .unwrap()
-            .to_owned();
+        let url = server.until_listening();
         Self {
             url,
             kind: Kind::Ours,

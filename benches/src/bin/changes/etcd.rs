@@ -1,6 +1,7 @@
 //! Three etcd servers on loopback, accessed through HTTP and JSON like our service.
 
 use super::client::Client;
+use data_encoding::BASE64;
 use std::fs;
 use std::io::{self, Write};
 use std::net::TcpStream;
@@ -118,29 +119,12 @@ fn field<'a>(json: &'a str, name: &str) -> Option<&'a str> {
 
 fn request_body(entries: &[(String, String)]) -> String {
     let put = |(key, value): &(String, String)| {
-        let (key, value) = (base64(key.as_bytes()), base64(value.as_bytes()));
+        let (key, value) = (
+            BASE64.encode(key.as_bytes()),
+            BASE64.encode(value.as_bytes()),
+        );
         format!("{{\"requestPut\":{{\"key\":\"{key}\",\"value\":\"{value}\"}}}}")
     };
     let puts: Vec<String> = entries.iter().map(put).collect();
     format!("{{\"success\":[{}]}}", puts.join(","))
-}
-
-fn base64(bytes: &[u8]) -> String {
-    const BASE64_ALPHABET: &[u8; 64] =
-        b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::new();
-    for three in bytes.chunks(3) {
-        let byte = |at: usize| u32::from(three.get(at).copied().unwrap_or(0));
-        let bits = byte(0) << 16 | byte(1) << 8 | byte(2);
-        for digit in 0..4 {
-            let at = (bits >> (18 - 6 * digit)) & 63;
-            let missing = digit > three.len();
-            text.push(if missing {
-                '='
-            } else {
-                char::from(BASE64_ALPHABET[at as usize])
-            });
-        }
-    }
-    text
 }

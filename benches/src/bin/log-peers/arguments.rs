@@ -61,10 +61,12 @@ fn measure(arguments: &Arguments) -> Result<()> {
         .into_iter()
         .filter(|engine| wanted(engine.name()))
         .collect();
-    let scratch = ScratchDir::create(&arguments.dir)?;
+    let parent =
+        (arguments.dir.canonicalize()).with_context(|| arguments.dir.display().to_string())?;
+    let scratch = tempfile::TempDir::with_prefix_in("log-peers.", parent)?;
     let mut bench = Bench {
         engines: &engines,
-        dir: &scratch.0,
+        dir: scratch.path(),
         seed: arguments.seed,
         rounds: Rounds::new(arguments.rounds, arguments.seed),
     };
@@ -72,7 +74,7 @@ fn measure(arguments: &Arguments) -> Result<()> {
     let mut report = Report {
         seed: arguments.seed,
         rounds: arguments.rounds,
-        machine: machine::describe(&scratch.0)?,
+        machine: machine::describe(scratch.path())?,
         system_calls: system_calls::describe_counting_method(),
         engines: EngineUsed::list(&engines),
         rows: Vec::new(),
@@ -94,25 +96,4 @@ fn measure(arguments: &Arguments) -> Result<()> {
         fs::write(file, json + "\n").with_context(|| file.display().to_string())?;
     }
     Ok(())
-}
-
-/// A temporary directory that is removed when the run finishes or fails.
-struct ScratchDir(PathBuf);
-
-impl ScratchDir {
-    fn create(parent: &Path) -> Result<Self> {
-        let parent = parent
-            .canonicalize()
-            .with_context(|| parent.display().to_string())?;
-        let dir = parent.join(format!("log-peers.{}", std::process::id()));
-        fs::create_dir(&dir).with_context(|| dir.display().to_string())?;
-        Ok(Self(dir))
-    }
-}
-
-impl Drop for ScratchDir {
-    fn drop(&mut self) {
-        // A leftover directory is harmless and must not affect the run's result.
-        drop(fs::remove_dir_all(&self.0));
-    }
 }

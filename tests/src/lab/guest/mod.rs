@@ -240,12 +240,7 @@ impl Guest {
         let serial = NEXT_GUEST_NUMBER.fetch_add(1, Ordering::Relaxed);
         // Keep the sockets out of the `target` directory, because a socket path is limited to 107
         // bytes.
-        let sockets = std::env::temp_dir().join(format!("lab-{}-{serial}", std::process::id()));
-        std::fs::create_dir_all(&sockets)?;
-        let started = Self::start_with_sockets(machine, dir, saved, &sockets, serial);
-        // The socket files are no longer needed, whether or not QEMU connected.
-        drop(std::fs::remove_dir_all(&sockets));
-        started
+        Self::start_with_sockets(machine, dir, saved, &test_support::Scratch::dir(), serial)
     }
 
     fn start_with_sockets(
