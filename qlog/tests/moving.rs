@@ -6,8 +6,8 @@ use qlog::inspect::{CopyState, inspect};
 use qlog::maintenance::{Follower, MoveError, finish_move, move_log, peek_any};
 use qlog::storage::MemoryStorage;
 use qlog::{
-    ActivateError, Claim, Cluster, Fencing, Format, Inactive, Log, OpenError, Owner, Replay,
-    Storage, activate,
+    ActivateError, Claim, Cluster, Fencing, Format, Inactive, Log, OpenError, Owner, Storage,
+    activate,
 };
 use std::io;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! SCSI Data-Out, SCSI Data-In and Ready To Transfer (RFC 7143 11.7, 11.8).
 
-use super::frame::Frame;
+use super::frame::{Digests, Frame};
 use super::{Counters, Lun, PduError, Residual, opcode};
 use crate::iscsi::serial::Serial;
 
@@ -115,6 +115,12 @@ impl DataIn {
             status,
             data: frame.data,
         })
+    }
+
+    /// Appends the wire encoding to `out`, with `data` in place of the PDU's own. That saves a large
+    /// read two copies.
+    pub fn emit_with(&self, data: &[u8], digests: Digests, out: &mut Vec<u8>) {
+        self.frame().emit_with(data, digests, out);
     }
 
     pub(super) fn frame(&self) -> Frame {

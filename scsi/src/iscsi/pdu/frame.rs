@@ -166,6 +166,11 @@ impl Frame {
     /// Panics if the additional headers are not word-aligned or exceed 255 words, which ours never
     /// do.
     pub(super) fn emit(&self, digests: Digests, out: &mut Vec<u8>) {
+        self.emit_with(&self.data, digests, out);
+    }
+
+    /// Like [`Self::emit`], with `data` in place of the frame's own.
+    pub(super) fn emit_with(&self, data: &[u8], digests: Digests, out: &mut Vec<u8>) {
         let words = self.additional.len() / 4;
         assert!(
             self.additional.len().is_multiple_of(4),
@@ -174,21 +179,19 @@ impl Frame {
         let start = out.len();
         out.extend_from_slice(&self.header);
         out[start + 4] = u8::try_from(words).expect("at most 255 words of additional headers");
-        let length = u32::try_from(self.data.len())
-            .expect("24 bits")
-            .to_be_bytes();
+        let length = u32::try_from(data.len()).expect("24 bits").to_be_bytes();
         out[start + 5..start + 8].copy_from_slice(&length[1..]);
         out.extend_from_slice(&self.additional);
         if digests.header {
             let sum = crc32c::crc32c(&out[start..]);
             out.extend_from_slice(&sum.to_le_bytes());
         }
-        if self.data.is_empty() {
+        if data.is_empty() {
             return;
         }
         let start = out.len();
-        out.extend_from_slice(&self.data);
-        out.resize(start + padded_len(self.data.len()), 0);
+        out.extend_from_slice(data);
+        out.resize(start + padded_len(data.len()), 0);
         if digests.data {
             let sum = crc32c::crc32c(&out[start..]);
             out.extend_from_slice(&sum.to_le_bytes());

@@ -584,10 +584,9 @@ impl Session {
                 data_sn,
                 offset: u32::try_from(offset).unwrap_or(u32::MAX),
                 status,
-                data: data[offset..end].to_vec(),
                 ..DataIn::default()
             };
-            self.send(&Response::DataIn(pdu), context);
+            pdu.emit_with(&data[offset..end], self.parameters.digests, context.out);
             offset = end;
             data_sn += 1;
         }

@@ -47,6 +47,9 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// command's data may exceed the limit.
 const OUT_BYTES_MAX: usize = 256 * 1024;
 
+/// The size below which a response counts as small.
+const SMALL_BYTES_MAX: usize = 8192;
+
 /// Maximum number of work items that injected faults may delay at once.
 pub(super) const DEFERRED_WORK_MAX: usize = 256;
 
@@ -213,8 +216,10 @@ impl<S: Store> Target<S> {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.out.drain(..bytes.min(connection.out.len()));
             connection.last_sent = now;
-            // Free the buffer after a large response.
-            if connection.out.is_empty() && connection.out.capacity() > OUT_BYTES_MAX {
+            // A large buffer goes after a small response, such as a ping. Until then it is reused,
+            // because new pages would cost a large read more than its data does.
+            let is_oversized = connection.out.capacity() > OUT_BYTES_MAX && bytes < SMALL_BYTES_MAX;
+            if connection.out.is_empty() && is_oversized {
                 connection.out = Vec::new();
             }
         }
