@@ -110,7 +110,7 @@ impl Transaction {
     /// Maximum encoded size of a transaction in bytes, so that it fits into one log record.
     pub const BYTES_MAX: usize = 256 * 1024;
 
-    /// Returns the transaction with which node 1 begins a cluster's log, without a time or a reason.
+    /// Returns a cluster's first transaction, written by node 1 without a time or a reason.
     #[must_use]
     pub const fn first(cluster: ClusterId, epoch: Epoch, mark: u64, effects: Vec<Effect>) -> Self {
         Self {

@@ -103,7 +103,7 @@ impl Guardian {
         });
         let watch = GuardianThread {
             shared: Arc::clone(&shared),
-            link: wire.as_ref().map(|wire| (wire.index, wire.mac())),
+            link: wire.as_ref().map(NeighbourSocket::link),
             wire,
             changes,
             end,
@@ -251,9 +251,12 @@ impl GuardianThread {
         if !is_new && !is_back {
             return false;
         }
-        self.wire = NeighbourSocket::open(interface, guarded.address)
-            .and_then(|wire| wire.map(|it| it.set_nonblocking().map(|()| it)).transpose())
-            .unwrap_or_default();
+        // A socket that still fits is kept, because it may hold a neighbour's claim.
+        if self.wire.as_ref().map(NeighbourSocket::link) != link {
+            self.wire = NeighbourSocket::open(interface, guarded.address)
+                .and_then(|wire| wire.map(|it| it.set_nonblocking().map(|()| it)).transpose())
+                .unwrap_or_default();
+        }
         let _it_is_repeated = self.wire.as_ref().map(NeighbourSocket::announce);
         true
     }

@@ -12,7 +12,7 @@
 //!
 //! The `conflict` module handles late replies to probes, and neighbours that take the address
 //! later. The `guardian` module restores the address immediately if it is removed from the
-//! interface. It announces the address again after that, and when the link returns or the MAC changes.
+//! interface. It announces the address again after that, and when the link or the MAC changes.
 //!
 //! The address is added as /32 or /128, next to the host's addresses, so that removing it affects
 //! no other address. With a shorter prefix, the kernel would group it with the other addresses of

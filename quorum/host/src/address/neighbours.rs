@@ -37,7 +37,7 @@ pub(super) struct NeighbourSocket {
     address: IpAddr,
     /// The interface's name and index.
     name: String,
-    pub(super) index: usize,
+    index: usize,
 }
 
 impl NeighbourSocket {
@@ -67,11 +67,11 @@ impl NeighbourSocket {
         }))
     }
 
-    /// Returns the MAC that the interface had when the socket was opened.
-    pub(super) const fn mac(&self) -> Option<Mac> {
+    /// Returns the index and the MAC that the interface had when the socket was opened.
+    pub(super) const fn link(&self) -> (usize, Option<Mac>) {
         match self.own {
-            LocalAddress::Ethernet(own) => Some(own),
-            LocalAddress::InfiniBand(_) => None,
+            LocalAddress::Ethernet(own) => (self.index, Some(own)),
+            LocalAddress::InfiniBand(_) => (self.index, None),
         }
     }
 

@@ -117,8 +117,8 @@ impl DataIn {
         })
     }
 
-    /// Appends the wire encoding to `out`, with `data` in place of the PDU's own. That saves a large
-    /// read two copies.
+    /// Appends the wire encoding to `out`, with `data` in place of the PDU's own. That saves a
+    /// large read two copies.
     pub fn emit_with(&self, data: &[u8], digests: Digests, out: &mut Vec<u8>) {
         self.frame().emit_with(data, digests, out);
     }

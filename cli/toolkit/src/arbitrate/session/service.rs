@@ -1,4 +1,4 @@
-//! Ties the address and the health checks to the command: they last while it runs and is not frozen.
+//! Ties the address and the checks to the command: they last while it runs and is not frozen.
 //!
 //! The address is changed on the main loop, so that no later step can overtake that. The loop waits
 //! for its probe, but for only a fraction of the time within which it must feed the arbiter.
