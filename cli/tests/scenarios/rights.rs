@@ -7,23 +7,26 @@ use quorum_api::requests::{Method, ROUTES};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{ChildStdout, Command, Stdio};
 use test_support::KilledOnDrop;
 
 /// A streamed response, which is closed when dropped.
-struct Stream(KilledOnDrop, BufReader<ChildStdout>);
+struct Stream {
+    _curl: KilledOnDrop,
+    output: BufReader<ChildStdout>,
+}
 
 impl Stream {
     fn open(mut curl: Command) -> Self {
         curl.args(["--no-buffer", "--max-time", "300"]);
-        let mut curl = curl.stdout(Stdio::piped()).spawn().unwrap();
-        let output = BufReader::new(curl.stdout.take().unwrap());
-        Self(KilledOnDrop(curl), output)
+        let mut _curl = KilledOnDrop(curl.stdout(Stdio::piped()).spawn().unwrap());
+        let output = BufReader::new(_curl.stdout.take().unwrap());
+        Self { _curl, output }
     }
 
     fn next(&mut self) -> Value {
         let mut line = String::new();
-        self.1.read_line(&mut line).unwrap();
+        self.output.read_line(&mut line).unwrap();
         serde_json::from_str(&line).unwrap()
     }
 }
