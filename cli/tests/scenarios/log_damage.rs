@@ -11,7 +11,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 const SECTOR: usize = 512;
-const REPAIRED: &str = "repaired damage in the log";
 
 /// Commits a record that fills whole blocks with `~`, and one after it.
 fn write_marked_record(world: &World, host: &str) {
@@ -37,6 +36,15 @@ fn spoil_marked_record(path: &Path) {
     spoil(path, &[b'~'; SECTOR]);
 }
 
+/// Only the owner records a repair, and a busy machine may have caused a failover.
+fn until_repaired(world: &World) {
+    until("a repair of the log", || {
+        let journal = |host| std::fs::read_to_string(world.file(host).join("state/events")).ok();
+        let mut journals = ["a", "b", "c"].into_iter().filter_map(journal);
+        journals.find(|text| text.contains("repaired damage in the log"))
+    });
+}
+
 fn three_hosted_disks() -> World {
     let world = two_nodes();
     world.join("c", "c", &world.invite("a", &[])).done();
@@ -51,7 +59,7 @@ fn a_living_owner_repairs_the_only_log() {
     world.kill_host("b");
     write_marked_record(&world, "a");
     spoil_marked_record(&world.file("disk"));
-    world.wait_for_event("a", REPAIRED);
+    until_repaired(&world);
     world.kill_host("a");
     let _service = world.serve("b");
     until_owner(&world, "b");
@@ -139,11 +147,11 @@ fn a_successor_stops_until_a_replica_covers_the_damage() {
     assert_eq!(get_shop_value(&world, "b"), "open");
 }
 
-#[test]
-fn a_damaged_disk_of_a_set_is_refilled() {
+/// Returns three nodes, of which `c` is off and hosts a disk that has lost its claimed epoch. Without
+/// that, no replica can make the disk vote.
+fn with_a_disk_that_needs_a_refill() -> World {
     let world = three_hosted_disks();
     world.kill_host("c");
-    // Without its claimed epoch, no replica can make this disk vote.
     let status = world.run("a", &["status"]).document;
     let (epoch, _) = status["position"]
         .as_str()
@@ -152,12 +160,33 @@ fn a_damaged_disk_of_a_set_is_refilled() {
         .unwrap();
     let mut claim = [0; SECTOR];
     claim[..8].copy_from_slice(&epoch.parse::<u64>().unwrap().to_be_bytes());
-    let file = world.file("c").join("state/quorum-disk");
-    spoil(&file, &claim);
+    spoil(&world.file("c").join("state/quorum-disk"), &claim);
+    world
+}
+
+#[test]
+fn a_damaged_disk_of_a_set_is_refilled() {
+    let world = with_a_disk_that_needs_a_refill();
     let _service = world.serve("c");
-    world.wait_for_event("a", REPAIRED);
+    until_repaired(&world);
     wait_for_voters(&world, "a", &["a", "b", "c"]);
     world.kill_host("b");
+    set_shop_value(&world, "c", "still open");
+}
+
+#[test]
+fn a_successor_refills_a_disk_whose_damage_kept_the_cluster_down() {
+    let world = with_a_disk_that_needs_a_refill();
+    world.kill_host("a");
+    let _c = world.serve("c");
+    until("the damage to be reported", || {
+        let reports = |host| world.text(host, "status").contains("may hide changes");
+        (reports("b") || reports("c")).then_some(())
+    });
+    let _a = world.serve("a");
+    until_repaired(&world);
+    wait_for_voters(&world, "b", &["a", "b", "c"]);
+    world.kill_host("a");
     set_shop_value(&world, "c", "still open");
 }
 
@@ -165,7 +194,7 @@ fn a_damaged_disk_of_a_set_is_refilled() {
 fn a_hosted_disk_without_superblocks_is_refilled() {
     let world = three_hosted_disks();
     spoil(&world.file("c").join("state/quorum-disk"), b"QLOG-SB");
-    world.wait_for_event("a", REPAIRED);
+    until_repaired(&world);
     wait_for_voters(&world, "a", &["a", "b", "c"]);
     world.kill_host("b");
     set_shop_value(&world, "c", "still open");

@@ -5,7 +5,7 @@
 use crate::curl::{curl, send, unix_socket_request};
 use crate::fixtures::networks::{is_reachable, network, set_links};
 use crate::namespace::{run_in_namespace, shell};
-use crate::world::{World, until, use_default_profile};
+use crate::world::{World, until};
 use serde_json::json;
 
 /// All of a node's networks except the storage network.
@@ -251,8 +251,6 @@ fn a_node_that_is_cut_off_says_that_its_groups_stand_still() {
 /// Another machine might be running the same groups, and the isolated node could not detect that.
 #[test]
 fn a_machine_that_boots_without_a_link_starts_nothing_before_somebody_says_so() {
-    // A cold start must fit into the wait below.
-    use_default_profile();
     run_in_namespace(
         "networks::a_machine_that_boots_without_a_link_starts_nothing_before_somebody_says_so",
         || {
@@ -268,7 +266,7 @@ fn a_machine_that_boots_without_a_link_starts_nothing_before_somebody_says_so() 
             set_links("a", &NETWORKS, "down");
             let instances = world.instances("web");
             // If the node had a network link, the group would be running within this time.
-            let start = world.run("a", &["cluster", "start", "--wait", "6s"]);
+            let start = world.run("a", &["cluster", "start", "--wait", "18s"]);
             let events = std::fs::read_to_string(world.file("a").join("state/events")).unwrap();
             assert_ne!(start.code, 0, "{:#}\n{events}", start.document);
             let status = world.run("a", &["status"]).document;
