@@ -8,10 +8,13 @@
 
 use crate::arbiter::host_file_name;
 use crate::host::presence::Presence;
+use nix::poll::{PollFd, PollFlags, poll};
+use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 use quorum_host::files::DEFAULT_MODE;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::{self, Read, Write};
+use std::os::fd::AsFd;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
@@ -54,6 +57,29 @@ impl RequestFile {
 impl Drop for RequestFile {
     fn drop(&mut self) {
         let _taken = std::fs::remove_file(&self.0);
+    }
+}
+
+/// Wakes a thread when a request may have arrived.
+pub(super) struct RequestWatch(Option<Inotify>);
+
+impl RequestWatch {
+    /// How often to look without inotify, of which Linux gives each user only 128 instances.
+    const POLL_INTERVAL_MS: u8 = 100;
+
+    pub(super) fn start(dir: &Path) -> Self {
+        let changes = Inotify::init(InitFlags::IN_CLOEXEC | InitFlags::IN_NONBLOCK).ok();
+        Self(changes.filter(|it| it.add_watch(dir, AddWatchFlags::IN_CLOSE_WRITE).is_ok()))
+    }
+
+    /// Also stops waiting if `other` is readable, and returns whether it is.
+    pub(super) fn wait_or_readable(&self, other: &impl AsFd) -> bool {
+        let sources = std::iter::once(other.as_fd()).chain(self.0.iter().map(AsFd::as_fd));
+        let mut sources = Vec::from_iter(sources.map(|fd| PollFd::new(fd, PollFlags::POLLIN)));
+        let timeout = self.0.is_none().then_some(Self::POLL_INTERVAL_MS);
+        let _interrupted = poll(&mut sources, timeout);
+        let _only_hints = self.0.as_ref().map(Inotify::read_events);
+        sources[0].any() == Some(true)
     }
 }
 

@@ -24,6 +24,8 @@ pub(super) struct Printer {
     records: SyncSender<Record>,
     ended: Receiver<Output>,
     missed: u64,
+    /// `None` for JSON, which has every event.
+    repeats: Option<Repeats>,
 }
 
 impl Printer {
@@ -31,12 +33,9 @@ impl Printer {
     pub(super) fn start(mut output: Output, time: TimeColumn) -> Self {
         let (records, records_rx) = sync_channel::<Record>(QUEUE_CAPACITY);
         let (ended_tx, ended) = sync_channel(1);
+        let repeats = (!output.is_json()).then(Repeats::default);
         std::thread::spawn(move || {
-            let mut repeats = Repeats::default();
             while let Ok(record) = records_rx.recv() {
-                if !output.is_json() && repeats.is_repeat(&record) {
-                    continue;
-                }
                 let line = Line {
                     record: &record,
                     time,
@@ -51,11 +50,14 @@ impl Printer {
             records,
             ended,
             missed: 0,
+            repeats,
         }
     }
 
-    /// Queues a record for printing.
+    /// Queues a record for printing, unless the output would not show it.
     pub(super) fn print(&mut self, record: Record) {
+        let is_hidden = (self.repeats.as_mut())
+            .is_some_and(|repeats| repeats.is_repeat(&record) || record.what.line().is_none());
         if self.missed > 0 {
             let missed = Record {
                 what: What::Missed {
@@ -66,6 +68,9 @@ impl Printer {
             if self.records.try_send(missed).is_ok() {
                 self.missed = 0;
             }
+        }
+        if is_hidden {
+            return;
         }
         match self.records.try_send(record) {
             Ok(()) | Err(TrySendError::Disconnected(_)) => {}

@@ -3,26 +3,24 @@
 //!
 //! Invariant: the writer keeps its file locked, so an unlocked file was left by a killed process.
 
-use crate::hand_over::{Successor, take_request};
+use crate::hand_over::{RequestWatch, Successor, take_request};
 use crate::rehearsal::Takeover;
 use quorum_host::pinned::split;
 use scsi::host::files::{Readers, create_for};
 use scsi::host::lock_file::has_writers;
 use serde::{Deserialize, Serialize};
 use std::fs::{File, TryLockError};
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
+use std::net::Shutdown;
 use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
 /// How long a node counts as waiting for the disk after it last challenged the owner, unless it
 /// announces its withdrawal.
 pub const CHALLENGER_EXPIRY: Duration = Duration::from_secs(60);
-
-/// Interval at which an owner checks for a request to hand its disk over.
-const REQUEST_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Maximum size of a valid presence file.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
@@ -113,7 +111,8 @@ impl Presence {
 /// This process's presence file, removed on drop.
 pub struct PresenceFile {
     path: PathBuf,
-    refresh_tx: SyncSender<()>,
+    /// A byte asks the thread for a refresh.
+    bell: UnixStream,
 }
 
 impl PresenceFile {
@@ -128,21 +127,20 @@ impl PresenceFile {
     ) -> Option<Self> {
         let path = dir.join(program.new_file_name());
         let file = create_locked(&path).ok()?;
-        let (refresh_tx, refresh_rx) = sync_channel(1);
+        let (bell, mut rung) = UnixStream::pair().ok()?;
+        bell.set_nonblocking(true).ok()?;
         let dir = dir.to_owned();
         crate::process::threads::spawn("presence", move || {
-            let mut owner: Option<Presence> = None;
+            let (watch, mut owner) = (RequestWatch::start(&dir), None);
             loop {
-                let timeout = (owner.as_ref()).map_or(Duration::MAX, |_| REQUEST_POLL_INTERVAL);
-                match refresh_rx.recv_timeout(timeout) {
-                    Ok(()) => {
-                        let shown = presence();
-                        // Ignore errors: the next refresh rewrites the file.
-                        drop(write(&file, &shown));
-                        owner = Some(shown).filter(|shown| shown.state == "owner");
+                if watch.wait_or_readable(&rung) {
+                    if matches!(rung.read(&mut [0; 256]), Ok(0)) {
+                        return;
                     }
-                    Err(RecvTimeoutError::Timeout) => {}
-                    Err(RecvTimeoutError::Disconnected) => return,
+                    let shown = presence();
+                    // Ignore errors: the next refresh rewrites the file.
+                    drop(write(&file, &shown));
+                    owner = Some(shown).filter(|shown| shown.state == "owner");
                 }
                 if let Some(successor) = owner.as_ref().and_then(|it| take_request(&dir, it)) {
                     hand_over(successor);
@@ -150,19 +148,21 @@ impl PresenceFile {
             }
         })
         .ok()?;
-        Some(Self { path, refresh_tx })
+        Some(Self { path, bell })
     }
 
     /// Asks the background thread to rewrite the presence file.
     pub fn refresh(&self) {
         // If a refresh is already queued, it covers this one too.
-        let _waits = self.refresh_tx.try_send(());
+        let _waits = (&self.bell).write(&[0]);
     }
 }
 
 impl Drop for PresenceFile {
     fn drop(&mut self) {
         drop(std::fs::remove_file(&self.path));
+        // Closing is not enough, because a forked child may have a copy.
+        drop(self.bell.shutdown(Shutdown::Both));
     }
 }
 
@@ -257,5 +257,26 @@ mod tests {
         assert_eq!(pids, [std::process::id().cast_signed()]);
         drop(note);
         assert_eq!(list(&dir, Program::Arbitrate), []);
+    }
+
+    #[test]
+    fn an_owner_notices_a_request_without_a_refresh_and_its_thread_ends_with_the_file() {
+        let dir = Scratch::dir();
+        let owner = || Presence {
+            state: "owner".to_owned(),
+            ..Presence::default()
+        };
+        let (send, successors) = std::sync::mpsc::channel();
+        let hand_over = move |successor| send.send(successor).unwrap();
+        let file = PresenceFile::create(&dir, Program::Arbitrate, owner, hand_over).unwrap();
+        file.refresh();
+        test_support::wait_until("the owner to be listed", || {
+            list(&dir, Program::Arbitrate).len() == 1
+        });
+        let _request = crate::hand_over::RequestFile::create(&dir, &owner(), Some(2)).unwrap();
+        let next = || successors.recv_timeout(Duration::from_mins(1));
+        assert_eq!(next(), Ok(Some(2)));
+        drop(file);
+        assert_eq!(next(), Err(std::sync::mpsc::RecvTimeoutError::Disconnected));
     }
 }

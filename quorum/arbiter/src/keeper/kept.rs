@@ -11,13 +11,14 @@ use super::template::fork_keeper;
 use crate::arbiter::Ownership;
 use crate::process::threads::ReservedThread;
 use crate::process::threads::{self, lock};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::unistd::Pid;
 use quorum_host::process::pre_exec::pass_descriptors;
 use quorum_host::process::spawned::{SpawnedChild, kill_orphans, wait_for_exit};
 use quorum_protocol::Instant;
 use std::ffi::{OsStr, OsString};
-use std::io::{self, BufRead, BufReader, Write};
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -363,6 +364,17 @@ pub(super) fn send(mut channel: &UnixStream, order: KeeperOrder) {
     let _ignored = channel.write(order.line().as_bytes());
 }
 
+/// Waits in `poll`, because Linux wakes a thread in `read` whenever the peer has read an order.
+struct Polled<'a>(&'a UnixStream);
+
+impl Read for Polled<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let readable = PollFd::new(self.0.as_fd(), PollFlags::POLLIN);
+        let _the_read_waits_too = poll(&mut [readable], PollTimeout::NONE);
+        self.0.read(buffer)
+    }
+}
+
 fn listen_for_reports(
     channel: &Channel,
     keeper: &Mutex<SpawnedChild>,
@@ -370,7 +382,7 @@ fn listen_for_reports(
     mut notify: impl FnMut(CommandUpdate),
 ) {
     let mut final_report = None;
-    for line in BufReader::with_capacity(REPORT_BUFFER_BYTES, &*channel.socket).lines() {
+    for line in BufReader::with_capacity(REPORT_BUFFER_BYTES, Polled(&channel.socket)).lines() {
         let Some(report) = line.ok().as_deref().and_then(Report::parse) else {
             break;
         };

@@ -99,7 +99,8 @@ pub fn run<T: Tenant, M>(tenant: &mut T, inbox: &Receiver<M>, handle: fn(&mut T,
         let (wait, term) = (tenant.tick(), tenant.term());
         let due = term.tenancy.next_deadline();
         let left = due.map_or(wait, |due| due.saturating_since(now()).min(wait));
-        if let Ok(message) = inbox.recv_timeout(left.min(term.times.self_stop / 4)) {
+        // Each round of defence sends a message before this limit, so an idle owner needs no timer.
+        if let Ok(message) = inbox.recv_timeout(left.min(term.times.self_stop / 2)) {
             handle(tenant, message);
         }
         tenant.step(Input::Tick);
