@@ -13,6 +13,7 @@ use anstream::stream::RawStream;
 use anstream::{AutoStream, ColorChoice};
 use anstyle::{AnsiColor, Style};
 use serde_json::{Map, Value, json};
+use std::borrow::Borrow;
 use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
@@ -149,20 +150,22 @@ impl Output {
 
     /// Prints the result of a one-shot command.
     pub fn report(&mut self, report: &dyn Report) -> Result<(), Failure> {
-        if self.json {
-            let document = Value::Object(build_json_document(Some(report), None));
-            return self.write(|out| writeln!(out, "{document:#}"));
-        }
-        self.write(|out| report.text(out))
+        let json = self.json.then_some::<ToJson>(serde_json::to_vec_pretty);
+        self.write(|out| write_report(out, report, json))
     }
 
     /// Prints one event of a stream and flushes it.
     pub fn event(&mut self, report: &dyn Report) -> Result<(), Failure> {
-        if self.json {
-            let document = Value::Object(build_json_document(Some(report), None));
-            return self.write(|out| writeln!(out, "{document}"));
-        }
-        self.write(|out| report.text(out))
+        self.events([report].into_iter())
+    }
+
+    /// Prints events that need no waiting, without a system call for each. A closed pipe stops it.
+    pub(crate) fn events<'a>(
+        &mut self,
+        mut reports: impl Iterator<Item = impl Borrow<dyn Report + 'a>>,
+    ) -> Result<(), Failure> {
+        let json = self.json.then_some::<ToJson>(serde_json::to_vec);
+        self.write(|out| reports.try_for_each(|report| write_report(out, report.borrow(), json)))
     }
 
     /// Prints one update of a repeated report. On a terminal, it replaces the previous update.
@@ -242,6 +245,20 @@ impl Output {
             )),
         }
     }
+}
+
+type ToJson = fn(&Map<String, Value>) -> serde_json::Result<Vec<u8>>;
+
+/// Writes a report in one piece, because stripping colours is slow for many small ones.
+fn write_report(out: &mut dyn Write, report: &dyn Report, json: Option<ToJson>) -> io::Result<()> {
+    let mut page = Vec::new();
+    if let Some(to_json) = json {
+        page = to_json(&build_json_document(Some(report), None))?;
+        page.push(b'\n');
+    } else {
+        report.text(&mut page)?;
+    }
+    out.write_all(&page)
 }
 
 /// Returns whether `terminal` supports overwriting text.

@@ -68,17 +68,15 @@ impl Args {
         let items = dump(&storage, wanted);
         let items = storage.check().and(items).map_err(failed)?;
         let (mut damaged, mut is_empty) = (0_u64, true);
-        for item in items {
-            storage.check().map_err(failed)?;
+        let readable = items.take_while(|_| storage.check().is_ok());
+        context.output.events(readable.map(|item| {
             is_empty = false;
             damaged += u64::from(matches!(item, Item::Damage { .. }));
-            context.output.event(&DumpReport {
-                item,
-                all: self.data,
-            })?;
-            if context.output.is_closed() {
-                return Ok(Exit::Done);
-            }
+            let all = self.data;
+            Box::new(DumpReport { item, all }) as Box<dyn Report>
+        }))?;
+        if context.output.is_closed() {
+            return Ok(Exit::Done);
         }
         storage.check().map_err(failed)?;
         if is_empty {
