@@ -96,6 +96,7 @@ def changes(output: str) -> str:
 
 
 POWER_LOSS = "a machine that runs the service loses its power"
+COORDINATOR_LOSS = "the same, and it coordinates the cluster"
 PLANNED_MOVE = "a planned move: time without the service"
 
 
@@ -115,7 +116,7 @@ def bare_restart_row(output: str) -> list[str]:
 def pacemaker(output: str) -> str:
     labels = {
         POWER_LOSS: "a node loses power, until its service runs elsewhere",
-        "the same, and it coordinates the cluster": "… if that node coordinated the cluster",
+        COORDINATOR_LOSS: "… if that node coordinated the cluster",
         PLANNED_MOVE: "downtime of a planned move",
         "all machines start, until the service runs": "all nodes start, until the service runs",
         "an idle machine: memory": "an idle node: memory",
@@ -124,6 +125,21 @@ def pacemaker(output: str) -> str:
     rows = [[label, *pacemaker_row(output, name)] for name, label in labels.items()]
     rows.insert(list(labels).index(PLANNED_MOVE) + 1, bare_restart_row(output))
     return table(["median (range)", "qctl", peer, "ratio"], rows)
+
+
+def two_nodes(output: str) -> str:
+    """The output has several runs, each of which begins with Pacemaker's settings."""
+    labels = {
+        POWER_LOSS: "power loss",
+        COORDINATOR_LOSS: "… of the coordinator",
+        PLANNED_MOVE: "planned move",
+    }
+    rows = []
+    for run in re.split(r"^(?=Pacemaker \d)", output, flags=re.M)[1:]:
+        token, profile = find(r"token (\d+) ms", run)[1], find(r"profile (\w+)", run)[1]
+        times = f"`{profile}`; {int(token) / 1000:g} s"
+        rows += [[times, label, *pacemaker_row(run, name)] for name, label in labels.items()]
+    return table(["profile; token", "downtime: median (range)", "qctl", "Pacemaker", "ratio"], rows)
 
 
 def headline(output: str) -> str:
