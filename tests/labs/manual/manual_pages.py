@@ -52,8 +52,6 @@ ELSEWHERE = [
     ("performance.md", "mkdir -p target/release-0.1.6 && git archive", "benches/figures"),
     ("performance.md", "(cd target/release-0.1.6 && cargo build", "benches/figures"),
     ("performance.md", "benches/figures run", "benches/figures"),
-    ("performance.md", "cargo build --example follower_reads", "tests/labs/follower-lab"),
-    ("performance.md", "tests/labs/follower-lab --seconds", "tests/labs/follower-lab"),
 ]
 
 # The commands that nothing runs, and why.

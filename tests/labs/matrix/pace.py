@@ -20,7 +20,7 @@ class Pace(NamedTuple):
     extra_notice_s: float = 0
     # What is added if the groups may have to stop and start.
     moving_s: float = 0
-    # docs/internals/protocol.md: an owner that gave way reports its failed writes for 25 leases.
+    # membership/giving_way.rs: an owner that gave way reports its failed writes for 25 leases.
     back_off_s: float = 60
 
 

@@ -5,25 +5,6 @@ use qctl_toolkit::common::exit::Exit;
 use test_support::docs::{assert_generated, assert_saved, table};
 
 #[test]
-fn every_command_is_listed() {
-    let mut commands = super::commands();
-    commands.retain(|(_, command)| !command.is_subcommand_required_set());
-    commands.sort_by(|one, other| one.0.cmp(&other.0));
-    let rows = commands.iter().filter_map(|(name, command)| {
-        let name = name.strip_prefix("qctl ")?;
-        Some([
-            format!("`{name}`"),
-            command.get_about().unwrap().to_string(),
-        ])
-    });
-    assert_generated(
-        "commands.md",
-        "commands",
-        &table(["command", "purpose"], rows),
-    );
-}
-
-#[test]
 fn every_exit_code_is_listed() {
     let rows = Exit::ALL.map(|exit| [exit.code().to_string(), exit.description().to_owned()]);
     assert_generated(
