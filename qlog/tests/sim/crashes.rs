@@ -5,7 +5,7 @@
 //!
 //! To repeat one world:
 //!
-//! `QLOG_SEED=n cargo test --release -p qlog --test qlog -- --ignored one_seed`
+//! `QCTL_TESTS_SEED=n cargo test --release -p qlog --test qlog -- --ignored one_seed`
 
 use super::disk::{InjectedFault, Phase};
 use super::world::{self, LYING_DISK_FAULTS, Setting, Tally};
@@ -50,7 +50,7 @@ fn run_worlds(
     });
     let (end, tally, violation) = next.into_inner().unwrap();
     println!("seeds {first}..{end} in {:?}: {tally}", begun.elapsed());
-    assert_eq!(violation, None, "repeat with QLOG_SEED");
+    assert_eq!(violation, None, "repeat with QCTL_TESTS_SEED");
     tally
 }
 
@@ -112,17 +112,13 @@ fn setting_of(name: &str) -> Setting {
 }
 
 #[test]
-#[ignore = "plays one crash again: QLOG_SETTING=… QLOG_SEED=…"]
+#[ignore = "plays one crash again: QLOG_SETTING=… QCTL_TESTS_SEED=…"]
 fn one_seed() {
     let setting = std::env::var("QLOG_SETTING").unwrap_or_else(|_| "honest".into());
-    let seed = std::env::var("QLOG_SEED").unwrap().parse().unwrap();
+    let seed = test_support::seed_or(0);
     let (tally, result) = world::run(seed, setting_of(&setting));
     println!("{tally}");
     assert_eq!(result, Ok(()));
-}
-
-fn first_seed(otherwise: u64) -> u64 {
-    std::env::var("QLOG_SEED").map_or(otherwise, |seed| seed.parse().unwrap())
 }
 
 #[test]
@@ -133,7 +129,7 @@ fn survey() {
     let mut kinds = std::collections::BTreeMap::<String, (u64, u64, String)>::new();
     let mut all = Tally::default();
     std::panic::set_hook(Box::new(|_| {}));
-    let first = first_seed(0);
+    let first = test_support::seed_or(0);
     for seed in first..first + count {
         let outcome = std::panic::catch_unwind(|| world::run(seed, setting_of(&name)));
         let (tally, result) = outcome.unwrap_or_else(|panic| {
@@ -218,7 +214,7 @@ fn oracle_detects_losses_from_a_lying_flush() {
 #[test]
 #[ignore = "by command: minutes"]
 fn a_million_crashes() {
-    let first = first_seed(1 << 32);
+    let first = test_support::seed_or(1 << 32);
     let half = |tally: &Tally, _: Duration| tally.crashes() >= 500_000;
     let tallies = [
         run_worlds(first, Setting::CORRECT_DISK, half),

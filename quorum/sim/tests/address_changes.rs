@@ -3,10 +3,8 @@
 use quorum_sim::cluster::{Report, run_with_address_changes};
 use std::collections::BTreeSet;
 
-/// `ADDRESS_SEEDS=N` plays more seeds.
 fn reports(is_searching: bool) -> impl Iterator<Item = (u64, Report)> {
-    let seeds = std::env::var("ADDRESS_SEEDS").map_or(3, |text| text.parse().expect("a number"));
-    (0..seeds).map(move |seed| (seed, run_with_address_changes(seed, is_searching)))
+    test_support::seeds(0..3).map(move |seed| (seed, run_with_address_changes(seed, is_searching)))
 }
 
 #[test]

@@ -3,10 +3,8 @@
 use quorum_sim::cluster::{Report, run_with_clock_steps};
 use std::collections::BTreeSet;
 
-/// `CLOCK_SEEDS=N` plays more seeds.
 fn reports(counts: bool) -> impl Iterator<Item = (u64, Report)> {
-    let seeds = std::env::var("CLOCK_SEEDS").map_or(4, |text| text.parse().expect("a number"));
-    (0..seeds).map(move |seed| (seed, run_with_clock_steps(seed, counts)))
+    test_support::seeds(0..4).map(move |seed| (seed, run_with_clock_steps(seed, counts)))
 }
 
 #[test]

@@ -3,10 +3,8 @@
 use quorum_sim::cluster::{Report, run_with_dangerous_command};
 use std::collections::BTreeSet;
 
-/// `CONSENT_SEEDS=N` plays more seeds.
 fn reports(binds: bool) -> impl Iterator<Item = (u64, Report)> {
-    let seeds = std::env::var("CONSENT_SEEDS").map_or(24, |text| text.parse().expect("a number"));
-    (0..seeds).map(move |seed| (seed, run_with_dangerous_command(seed, binds)))
+    test_support::seeds(0..24).map(move |seed| (seed, run_with_dangerous_command(seed, binds)))
 }
 
 #[test]

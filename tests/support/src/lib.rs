@@ -7,10 +7,12 @@ mod killed_on_drop;
 #[cfg(test)]
 mod layout;
 mod scratch;
+mod seeds;
 mod waiting;
 
 pub use killed_on_drop::KilledOnDrop;
 pub use scratch::Scratch;
+pub use seeds::{sample, seed_or, seeds};
 pub use waiting::{until, wait_until};
 
 use std::fs::{File, OpenOptions};
@@ -120,17 +122,6 @@ pub fn wait_until_stopped(pid: i32) {
         std::thread::sleep(Duration::from_millis(1));
     }
     panic!("{NO_PROGRESS}: process {pid} has not stopped");
-}
-
-/// The number in `QCTL_TESTS_SEED` if that is set, and otherwise `fixed`.
-///
-/// # Panics
-/// If the variable is not a number.
-#[must_use]
-pub fn seed_or(fixed: u64) -> u64 {
-    std::env::var("QCTL_TESTS_SEED").map_or(fixed, |seed| {
-        seed.parse().expect("QCTL_TESTS_SEED is a number")
-    })
 }
 
 /// Takes the mount lock. A test holds it if it mounts a device and expects the device to be free

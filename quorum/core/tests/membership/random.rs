@@ -126,12 +126,8 @@ fn inject_random_event(rng: &mut Rng, world: &mut World) {
 
 #[test]
 fn rights_are_exclusive_in_random_worlds() {
-    let seeds: u64 = std::env::var("SEEDS")
-        .ok()
-        .and_then(|text| text.parse().ok())
-        .unwrap_or(60);
     let mut counts = std::collections::BTreeMap::new();
-    for seed in 0..seeds {
+    for seed in test_support::seeds(0..60) {
         let world = run_random_world(seed, Guards::default(), Duration::from_secs(40));
         if let Some(violation) = world.violations.first() {
             let last = world.timeline.len().saturating_sub(60);

@@ -158,11 +158,9 @@ fn run_history(seed: u64, loses_records: bool, guards: Guards) -> Result<(), Str
 }
 
 fn run_histories(loses_records: bool) {
-    let first: u64 = std::env::var("SEED").map_or(1, |seed| seed.parse().expect("a number"));
-    let count: u64 = std::env::var("HISTORIES").map_or(400, |n| n.parse().expect("a number"));
-    for seed in first..first + count {
+    for seed in test_support::seeds(1..401) {
         if let Err(why) = run_history(seed, loses_records, Guards::ALL_ON) {
-            panic!("{why}\nagain with SEED={seed} HISTORIES=1");
+            panic!("{why}\nagain with SEEDS={seed}..{}", seed + 1);
         }
     }
 }

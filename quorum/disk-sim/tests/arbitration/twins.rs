@@ -1,5 +1,5 @@
 //! Random schedules of a node, its twin and a peer. The worlds of `quorum-sim` cannot express them,
-//! because each of their nodes has its own number and nexuses. `SEEDS` sets the number of runs.
+//! because each of their nodes has its own number and nexuses.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
@@ -238,9 +238,8 @@ fn require(holds: bool, failure: &'static str) -> Verdict {
 
 /// Checks that a schedule always passes, and that it ends in `harm` without the guards.
 fn check(harm: &'static str, play: fn(&mut World) -> Verdict) {
-    let seeds = std::env::var("SEEDS").map_or(20, |text| text.parse().expect("a number"));
     let failures = |is_guarded| {
-        (0..seeds)
+        test_support::seeds(0..20)
             .filter_map(move |seed| Some((seed, play(&mut World::new(seed, is_guarded)).err()?)))
     };
     assert_eq!(Vec::from_iter(failures(true).take(10)), []);

@@ -29,9 +29,9 @@ impl Run {
         let Self::Seed(first) = self else {
             return vec![self];
         };
-        let asked = std::env::var("WORLDS").ok();
-        let count = asked.map_or(SEEDS_TO_TRY, |count| count.parse().expect("a number"));
-        (first..first + count).map(Self::Seed).collect()
+        test_support::seeds(first..first + SEEDS_TO_TRY)
+            .map(Self::Seed)
+            .collect()
     }
 
     /// Returns the output, or else the violation, error or panic that has ended the run.

@@ -1,5 +1,4 @@
-//! Simulates whole clusters from fixed seeds. For more, run
-//! `SEEDS=1000 cargo test --workspace --test searches clusters::`.
+//! Simulates whole clusters from fixed seeds.
 
 use quorum_core::node::Guards;
 use quorum_sim::cluster::{disk_move_run_count, one_fault, run, single_fault_run_count};
@@ -7,15 +6,10 @@ use std::collections::BTreeMap;
 
 #[test]
 fn random_clusters_keep_their_invariants_and_recover() {
-    let number = |name: &str| {
-        std::env::var(name)
-            .ok()
-            .and_then(|text| text.parse::<u64>().ok())
-    };
-    let first = number("SEED").unwrap_or(0);
-    let seeds = number("SEEDS").unwrap_or(24);
+    let range = test_support::seeds(0..24);
+    let seeds = range.end - range.start;
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
-    for seed in first..first + seeds {
+    for seed in range {
         let report = run(seed, Guards::default(), false);
         if !report.violations.is_empty() {
             let traced = run(seed, Guards::default(), true);
@@ -102,9 +96,8 @@ fn clusters_keep_their_invariants_across_disk_moves() {
 /// `qctl sim cluster --one-fault` runs all of them.
 #[test]
 fn fault_during_a_disk_move_leaves_one_authoritative_disk() {
-    for incarnation in
-        (single_fault_run_count() - disk_move_run_count()..single_fault_run_count()).step_by(331)
-    {
+    let end = single_fault_run_count();
+    for incarnation in test_support::sample(end - disk_move_run_count()..end, 331) {
         let report = one_fault(incarnation, Guards::default(), false);
         assert!(
             report.violations.is_empty(),

@@ -3,10 +3,9 @@
 use crate::seeds;
 use quorum_sim::cluster::{Mistake, run_with_data_disks};
 
-/// `DATA_DISK_SEEDS=FROM..END` selects other seeds.
 #[test]
 fn no_disk_is_open_to_queued_writes_and_all_become_free() {
-    let range = seeds::selected("DATA_DISK_SEEDS", 0..14);
+    let range = test_support::seeds(0..14);
     let reached = seeds::check(range, |seed| run_with_data_disks(seed, None));
     assert!(reached.contains("data disk released"));
 }

@@ -1,7 +1,4 @@
 //! Tests of clusters with sets of one, three and five quorum disks.
-//!
-//! For more seeds, run `SEED=0 SEEDS=1000 cargo test --workspace --test searches disk_sets::`.
-//! Add `STEP=1` for every single-fault run.
 
 use quorum_core::node::Guards;
 use quorum_sim::cluster::{
@@ -9,10 +6,6 @@ use quorum_sim::cluster::{
     seeds_with_hosted_disks, seeds_with_sets, single_fault_run_count,
 };
 use std::collections::BTreeMap;
-
-fn number_from_env(name: &str) -> Option<usize> {
-    std::env::var(name).ok()?.parse().ok()
-}
 
 /// Asserts that a run has no violations. A failing run is repeated with the timeline enabled.
 fn assert_no_violations(what: &str, simulate: impl Fn(bool) -> Report) -> Report {
@@ -26,12 +19,10 @@ fn assert_no_violations(what: &str, simulate: impl Fn(bool) -> Report) -> Report
 
 #[test]
 fn disk_sets_keep_their_invariants_and_recover() {
-    let (first, seeds) = (
-        number_from_env("SEED").unwrap_or(0),
-        number_from_env("SEEDS").unwrap_or(12),
-    );
+    let range = test_support::seeds(0..12);
+    let (first, seeds) = (range.start, range.count());
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
-    for seed in seeds_with_sets(first as u64).take(seeds) {
+    for seed in seeds_with_sets(first).take(seeds) {
         let report = assert_no_violations(&format!("seed {seed}"), |traces| {
             run(seed, Guards::default(), traces)
         });
@@ -56,12 +47,10 @@ fn disk_sets_keep_their_invariants_and_recover() {
 
 #[test]
 fn hosted_disks_keep_their_invariants_and_survive_a_lost_machine() {
-    let (first, seeds) = (
-        number_from_env("SEED").unwrap_or(0),
-        number_from_env("SEEDS").unwrap_or(8),
-    );
+    let range = test_support::seeds(0..8);
+    let (first, seeds) = (range.start, range.count());
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
-    for seed in seeds_with_hosted_disks(first as u64).take(seeds) {
+    for seed in seeds_with_hosted_disks(first).take(seeds) {
         let report = assert_no_violations(&format!("seed {seed}"), |traces| {
             run(seed, Guards::default(), traces)
         });
@@ -85,7 +74,7 @@ fn hosted_disks_keep_their_invariants_and_survive_a_lost_machine() {
 
 #[test]
 fn nodes_name_the_changes_that_a_rolled_back_disk_has_lost() {
-    let seeds = crate::seeds::selected("ROLLBACK_SEEDS", 0..12);
+    let seeds = test_support::seeds(0..12);
     let reached = crate::seeds::check(seeds, |seed| run_with_rollback(seed, seed % 2 == 0));
     assert!(reached.contains("lost changes are named"), "{reached:?}");
 }
@@ -104,9 +93,7 @@ fn node_without_a_replica_inspects_every_known_disk() {
 #[test]
 fn one_fault_while_the_set_changes_harms_nothing() {
     let end = single_fault_run_count() - disk_move_run_count();
-    for incarnation in
-        (end - disk_set_run_count()..end).step_by(number_from_env("STEP").unwrap_or(1201))
-    {
+    for incarnation in test_support::sample(end - disk_set_run_count()..end, 1201) {
         assert_no_violations(&format!("life {incarnation}"), |traces| {
             one_fault(incarnation, Guards::default(), traces)
         });

@@ -15,8 +15,7 @@ fn node_failure_forecasts_match_the_outcome() {
 
 #[test]
 fn pause_and_network_failure_forecasts_match_the_outcome() {
-    let seeds = std::env::var("SEEDS").map_or(48, |text| text.parse().expect("SEEDS is a number"));
-    let (outvoted, lost_quorums) = check_network_forecasts(0..seeds);
+    let (outvoted, lost_quorums) = check_network_forecasts(test_support::seeds(0..48));
     assert!(
         outvoted >= 2 && lost_quorums >= 2,
         "{outvoted}, {lost_quorums}"

@@ -4,14 +4,11 @@ use quorum_core::node::Guards;
 use quorum_sim::cluster::{Growth, HealthyCluster, Scaling, run_large};
 use std::time::Duration;
 
-/// Set `LARGE_SEEDS=0..100` and `LARGE_NODES=64` to simulate other clusters.
+/// `qctl sim cluster --large` simulates larger clusters.
 #[test]
 fn random_faults_and_rack_losses_violate_no_property() {
-    let seeds = std::env::var("LARGE_SEEDS").unwrap_or_else(|_| "0..3".into());
-    let (first, end) = seeds.split_once("..").expect("a range, such as 0..100");
-    let nodes = std::env::var("LARGE_NODES").map_or(8, |nodes| nodes.parse().unwrap());
-    for seed in first.parse().unwrap()..end.parse().unwrap() {
-        let report = run_large(seed, nodes, Guards::default(), true);
+    for seed in test_support::seeds(0..3) {
+        let report = run_large(seed, 8, Guards::default(), true);
         let (violations, timeline) = (report.violations, report.timeline.join("\n"));
         assert!(
             violations.is_empty(),

@@ -9,13 +9,14 @@ use quorum_disk_sim::arbitration::world::TimelineDetail;
 #[test]
 fn a_log_on_several_paths_survives_lost_writes() {
     let first = test_support::seed_or(5);
-    let runs = std::env::var("SEEDS").map_or(60, |runs| runs.parse().unwrap());
+    let range = test_support::seeds(first..first + 60);
+    let runs = range.end - range.start;
     let asked = FixedParameters {
         mode: Some(Mode::Persistent),
         ..FixedParameters::default()
     };
     let (mut acknowledged, mut late) = (0, 0);
-    for seed in first..first + runs {
+    for seed in range {
         let mut plan = Plan::of(seed, &asked);
         (plan.has_log, plan.keeps_log) = (true, true);
         plan.paths = 2 + u16::from(seed % 3 == 0);

@@ -1,15 +1,10 @@
-//! Tests of live migration, with one fault at every moment and with many at random. `STEP=1` runs
-//! every single-fault scenario, and `SEEDS` sets the number of random worlds.
+//! Tests of live migration, with one fault at every moment and with many at random.
 
 use quorum_core::node::Guards;
 use quorum_sim::cluster::{
     Report, guest_scenario_count, one_fault, run_with_guests, single_fault_run_count,
 };
 use std::collections::BTreeMap;
-
-fn number_from_env(name: &str) -> Option<usize> {
-    std::env::var(name).ok()?.parse().ok()
-}
 
 /// Runs the given simulations, and checks that they cover successful migrations, failed migrations
 /// and resumed guests.
@@ -47,16 +42,10 @@ fn run_worlds(numbers: impl Iterator<Item = u64>, simulate: fn(u64, Guards, bool
 #[test]
 fn one_fault_during_a_migration_leaves_one_guest() {
     let all = single_fault_run_count()..single_fault_run_count() + guest_scenario_count();
-    run_worlds(
-        all.step_by(number_from_env("STEP").unwrap_or(29)),
-        one_fault,
-    );
+    run_worlds(test_support::sample(all, 29), one_fault);
 }
 
 #[test]
 fn a_guest_that_is_moved_again_and_again_never_runs_twice() {
-    run_worlds(
-        (0..).take(number_from_env("SEEDS").unwrap_or(12)),
-        run_with_guests,
-    );
+    run_worlds(test_support::seeds(0..12), run_with_guests);
 }

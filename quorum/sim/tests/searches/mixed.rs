@@ -5,9 +5,7 @@ use quorum_sim::cluster::run_mixed;
 
 #[test]
 fn features_are_safe_together_and_recover() {
-    let reached = seeds::check(seeds::selected("MIXED_SEEDS", 0..12), |seed| {
-        run_mixed(seed, true)
-    });
+    let reached = seeds::check(test_support::seeds(0..12), |seed| run_mixed(seed, true));
     for case in [
         "check fails a resource",
         "roll: reboot",

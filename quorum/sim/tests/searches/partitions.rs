@@ -3,13 +3,12 @@
 use quorum_core::level::Level;
 use quorum_sim::cluster::run_partition;
 
-/// Set `SEED` and `SEEDS` to test other partitions.
 #[test]
 fn the_better_side_wins_and_keeps_the_disk() {
-    let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
-    let (first, seeds) = (number("SEED").unwrap_or(0), number("SEEDS").unwrap_or(60));
+    let range = test_support::seeds(0..60);
+    let seeds = range.end - range.start;
     let mut changes = 0;
-    for seed in first..first + seeds {
+    for seed in range {
         let report = run_partition(seed, None, Level::OLDEST, false);
         if !report.violations.is_empty() {
             let timeline = run_partition(seed, None, Level::OLDEST, true)

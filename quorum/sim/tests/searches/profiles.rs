@@ -4,10 +4,9 @@ use crate::seeds;
 use quorum_core::node::ProfileGuards;
 use quorum_sim::cluster::run_with_profile_changes;
 
-/// `PROFILE_SEEDS=FROM..END` selects other seeds.
 #[test]
 fn changes_of_the_profile_end_and_run_no_group_twice() {
-    let range = seeds::selected("PROFILE_SEEDS", 0..8);
+    let range = test_support::seeds(0..8);
     let reached = seeds::check(range, |seed| {
         run_with_profile_changes(seed, ProfileGuards::ALL_ON)
     });

@@ -5,7 +5,7 @@ use quorum_sim::cluster::run_with_recovery;
 
 #[test]
 fn failed_groups_return_and_stuns_move_nothing() {
-    let seeds = seeds::selected("RECOVERY_SEEDS", 0..12);
+    let seeds = test_support::seeds(0..12);
     let reached = seeds::check(seeds, |seed| run_with_recovery(seed, true));
     assert!(reached.contains("check fails a resource"));
     assert!(reached.contains("a failed group awaits its retry"));

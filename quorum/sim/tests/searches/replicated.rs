@@ -1,4 +1,4 @@
-//! Seeded random tests of replicated groups. Set `SEEDS=100000` for a longer search.
+//! Seeded random tests of replicated groups.
 
 use quorum_sim::cluster::DatabaseTally;
 use quorum_sim::copies::{Shape, run, run_without_proof};
@@ -15,9 +15,10 @@ fn shape(seed: u64, writes_wait: bool) -> Shape {
 #[test]
 #[expect(clippy::print_stdout, reason = "the figures of a long search")]
 fn no_world_loses_a_write_or_promotes_an_old_copy() {
-    let seeds = std::env::var("SEEDS").map_or(200, |seeds| seeds.parse().expect("a number"));
+    let range = test_support::seeds(0..200);
+    let seeds = range.end - range.start;
     let (mut writes, mut promotions, mut faults) = (0, 0, 0);
-    for seed in 0..seeds {
+    for seed in range {
         let tally = run(seed, shape(seed, true)).unwrap_or_else(|why| panic!("{why}"));
         writes += tally.writes as u64;
         promotions += tally.promotions;
@@ -47,10 +48,11 @@ fn a_last_copy_that_is_overwritten_without_consent_is_noticed() {
 #[test]
 #[expect(clippy::print_stdout, reason = "the figures of a long search")]
 fn database_keeps_writes_across_failed_starts_rollbacks_and_new_owners() {
-    let seeds = std::env::var("SEEDS").map_or(7, |seeds| seeds.parse().expect("a number"));
+    let range = test_support::seeds(0..7);
+    let seeds = range.end - range.start;
     let run =
         |seed| quorum_sim::cluster::run_with_database(seed).unwrap_or_else(|why| panic!("{why}"));
-    let tallies: Vec<DatabaseTally> = (0..seeds).map(run).collect();
+    let tallies: Vec<DatabaseTally> = range.map(run).collect();
     let sum = |of: fn(&DatabaseTally) -> u64| tallies.iter().map(of).sum::<u64>();
     let (writes, openings) = (sum(|one| one.writes), sum(|one| one.openings));
     let (failed, rollbacks) = (sum(|one| one.failed_starts), sum(|one| one.rollbacks));

@@ -1,10 +1,9 @@
-//! Worlds whose log gets other times. `RETIME_SEEDS=0..2000` selects other seeds.
+//! Worlds whose log gets other times.
 #![expect(
     clippy::print_stdout,
     reason = "the counts show what the worlds have covered"
 )]
 
-use crate::seeds;
 use quorum_core::arbitration::retime::{Guard, Guards};
 use quorum_disk_sim::arbitration::play_retime;
 use quorum_disk_sim::arbitration::world::TimelineDetail;
@@ -13,7 +12,7 @@ use std::collections::BTreeMap;
 #[test]
 fn log_gets_new_times_under_crashes_and_never_has_two_leaders() {
     let mut reached = BTreeMap::<&str, u64>::new();
-    for seed in seeds::selected("RETIME_SEEDS", 0..100) {
+    for seed in test_support::seeds(0..100) {
         let outcome = play_retime(seed, Guards::ALL_ON, TimelineDetail::Nothing);
         if let Some(violation) = outcome.violation {
             let replay = play_retime(seed, Guards::ALL_ON, TimelineDetail::Everything);

@@ -1,4 +1,4 @@
-//! Clusters with the faults of a SAN. `SAN_SEEDS=0..1000` selects other seeds.
+//! Clusters with the faults of a SAN.
 
 use crate::seeds;
 use quorum_core::node::Guards;
@@ -12,7 +12,7 @@ fn san_seed(index: u64) -> u64 {
 
 #[test]
 fn clusters_survive_the_faults_of_a_san() {
-    let indices = seeds::selected("SAN_SEEDS", 0..40);
+    let indices = test_support::seeds(0..40);
     let (clusters, mut excused) = (indices.end - indices.start, 0);
     let reached = seeds::check(indices, |index| {
         let report = run(san_seed(index), Guards::default(), true);

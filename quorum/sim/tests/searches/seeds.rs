@@ -4,14 +4,6 @@ use quorum_sim::cluster::Report;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-/// Returns the range `FROM..END` in this environment variable, or else `default`.
-pub(crate) fn selected(variable: &str, default: Range<u64>) -> Range<u64> {
-    std::env::var(variable).map_or(default, |range| {
-        let (from, end) = range.split_once("..").expect("a range");
-        from.parse().expect("a seed")..end.parse().expect("a seed")
-    })
-}
-
 /// Asserts that no seed violates a property. Returns the names of the events that occurred.
 pub(crate) fn check(
     seeds: Range<u64>,

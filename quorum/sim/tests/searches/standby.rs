@@ -7,11 +7,10 @@ use std::collections::BTreeMap;
 /// The largest share of runs that may end with a named exception, in percent.
 const EXCUSED_PERCENT_MAX: u64 = 5;
 
-/// `STANDBY_SEEDS=FROM..END` selects other seeds.
 #[test]
 #[expect(clippy::print_stdout, reason = "the manual quotes the totals")]
 fn a_healthy_cluster_takes_over() {
-    let range = seeds::selected("STANDBY_SEEDS", 0..24);
+    let range = test_support::seeds(0..24);
     let (runs, mut totals) = (range.end - range.start, BTreeMap::<_, u64>::new());
     let reached = seeds::check(range, |seed| {
         let report = run_with_standby_fault(seed, true);
@@ -53,7 +52,7 @@ fn without_the_rehearsal_a_healthy_cluster_fails_to_take_over() {
 
 #[test]
 fn a_healthy_cluster_takes_over_right_after_its_standby_has_returned() {
-    let range = seeds::selected("STANDBY_SEEDS", 0..24);
+    let range = test_support::seeds(0..24);
     let reached = seeds::check(range, |seed| run_with_returning_standby(seed, true));
     for event in ["healthy, and takes over", "never healthy"] {
         assert!(reached.contains(event), "{event}");

@@ -3,10 +3,9 @@
 use crate::seeds;
 use quorum_sim::cluster::{Mistake, run_with_faulty_steps};
 
-/// `STEP_SEEDS=FROM..END` selects other seeds.
 #[test]
 fn no_start_skips_a_step_and_all_groups_recover() {
-    let range = seeds::selected("STEP_SEEDS", 0..5);
+    let range = test_support::seeds(0..5);
     let seen = seeds::check(range, |seed| run_with_faulty_steps(seed, None));
     for case in [
         "step cancelled",

@@ -6,12 +6,11 @@ use quorum_sim::cluster::{
 };
 use std::collections::BTreeMap;
 
-/// `VERDICT_SEEDS=FROM..END` selects other seeds.
 #[test]
 #[expect(clippy::print_stdout, reason = "the manual quotes the totals")]
 fn a_healthy_cluster_does_what_its_forecast_says() {
     let mut totals = BTreeMap::new();
-    seeds::check(seeds::selected("VERDICT_SEEDS", 0..48), |seed| {
+    seeds::check(test_support::seeds(0..48), |seed| {
         let report = run_with_verdict(seed);
         for (name, count) in &report.counts {
             *totals.entry(*name).or_insert(0) += count;

@@ -40,16 +40,17 @@ fn owned_world_on(disk: Disk, paths: u16, has_old_writes: bool, may_hide_paths: 
     world
 }
 
-/// Each owner times a change every second. `QCTL_REHEARSAL_WORLDS` sets the number of worlds.
+/// Each owner times a change every second.
 #[test]
 fn timed_changes_are_harmless_in_random_worlds() {
-    let count = std::env::var("QCTL_REHEARSAL_WORLDS").map_or(24, |it| it.parse().unwrap());
+    let seeds = test_support::seeds(1..25);
+    let count = seeds.end - seeds.start;
     let fixed = FixedParameters {
         mode: Some(Mode::Persistent),
         ..FixedParameters::default()
     };
     let (mut changes, mut sans, mut violations) = (0, 0, Vec::new());
-    for seed in 1..=count {
+    for seed in seeds {
         let plan = Plan::of(seed, &fixed);
         let mut world = build_world(&plan);
         for node in &mut world.nodes {
