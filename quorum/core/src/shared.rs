@@ -55,6 +55,9 @@ type Leaves<'a, K, V> = slice::Iter<'a, LeafOf<K, V>>;
 type Entries<'a, K, V> = slice::Iter<'a, Entry<K, V>>;
 type EntriesOf<'a, K, V> = fn(&'a LeafOf<K, V>) -> Entries<'a, K, V>;
 
+/// A key, with its old and its new value.
+type Changed<'a, K, V> = (&'a K, Option<&'a V>, Option<&'a V>);
+
 /// An iterator over a map's entries in key order.
 pub struct Iter<'a, K, V>(FlatMap<Leaves<'a, K, V>, Entries<'a, K, V>, EntriesOf<'a, K, V>>);
 
@@ -223,6 +226,12 @@ impl<K: Ord, V> SharedMap<K, V> {
     /// `before`. Shared leaves are skipped.
     #[must_use]
     pub fn changed_since<'a>(&'a self, before: &'a Self) -> Vec<&'a K> {
+        keys_of(self.changes_since(before))
+    }
+
+    /// Like [`Self::changed_since`], with both values, which saves looking them up.
+    #[must_use]
+    pub fn changes_since<'a>(&'a self, before: &'a Self) -> Vec<Changed<'a, K, V>> {
         self.diff(before, Arc::ptr_eq)
     }
 
@@ -231,14 +240,14 @@ impl<K: Ord, V> SharedMap<K, V> {
     where
         V: Eq,
     {
-        self.diff(other, Arc::eq)
+        keys_of(self.diff(other, Arc::eq))
     }
 
     fn diff<'a>(
         &'a self,
         before: &'a Self,
         are_equal: impl Fn(&Arc<V>, &Arc<V>) -> bool,
-    ) -> Vec<&'a K> {
+    ) -> Vec<Changed<'a, K, V>> {
         let mut changed = Vec::new();
         if Arc::ptr_eq(&self.leaves, &before.leaves) {
             return changed;
@@ -265,12 +274,10 @@ impl<K: Ord, V> SharedMap<K, V> {
             let is_same = new_entry
                 .zip(old_entry)
                 .is_some_and(|(a, b)| are_equal(&a.1, &b.1));
-            changed.extend(
-                new_entry
-                    .or(old_entry)
-                    .filter(|_| !is_same)
-                    .map(|entry| &entry.0),
-            );
+            if !is_same && let Some((key, _)) = new_entry.or(old_entry) {
+                let [old, new] = [old_entry, new_entry].map(|entry| entry.map(|entry| &*entry.1));
+                changed.push((key, old, new));
+            }
             if new_entry.is_some() {
                 now.advance();
             }
@@ -279,6 +286,10 @@ impl<K: Ord, V> SharedMap<K, V> {
             }
         }
     }
+}
+
+fn keys_of<'a, K, V>(changes: Vec<Changed<'a, K, V>>) -> Vec<&'a K> {
+    changes.into_iter().map(|(key, ..)| key).collect()
 }
 
 /// A position in a map.

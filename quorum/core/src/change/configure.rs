@@ -47,7 +47,7 @@ impl Revision {
         })
     }
 
-    fn removes_object(&self) -> bool {
+    pub(super) fn removes_object(&self) -> bool {
         matches!(&self.changes[..], [(key, None)] if *key == self.object)
     }
 

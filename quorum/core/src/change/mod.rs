@@ -68,6 +68,7 @@ use crate::views::{Subset, Views};
 use crate::wire;
 use minicbor::{Decode, Encode};
 use problems::{Scope, find_problems};
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use validator::{Validator, refuse};
 
@@ -168,7 +169,14 @@ impl Change {
             return needed_for(views, [group.as_str()]);
         }
         if let Verb::Configure { revisions, .. } = &self.verb {
-            return needed_for(views, revisions.iter().filter_map(Revision::group));
+            // A group that is removed starts nowhere, so what it waits for does not matter.
+            let (removed, kept): (Vec<_>, Vec<_>) =
+                revisions.iter().partition(|one| one.removes_object());
+            let removed = removed.into_iter().filter_map(Revision::group);
+            let removed = removed.flat_map(|name| views.members_of(name));
+            let mut names = needed_for(views, kept.into_iter().filter_map(Revision::group));
+            names.extend(removed.map(|group| group.name.clone()));
+            return names;
         }
         if let Verb::StartRoll { .. } | Verb::RetryRoll { .. } | Verb::PauseDisplacing { .. } =
             &self.verb
@@ -261,7 +269,7 @@ impl Change {
         }
         // Existing problems do not cause a refusal, because this change may be one step in fixing
         // them.
-        let known = find_problems(newest.views(), &scope);
+        let known = LazyCell::new(|| find_problems(newest.views(), &scope));
         let new = find_problems(after.views(), &scope);
         if let Some(problem) = new.into_iter().find(|problem| !known.contains(problem)) {
             return Err(refuse(problem.code, problem.text));

@@ -57,11 +57,10 @@ impl Validator<'_> {
     /// boot-time values.
     pub(super) fn force_restarts(&self, after: &Views) -> Vec<Effect> {
         let mut edit = self.edit();
-        let before = &self.views().groups;
-        for name in after.groups.changed_since(before) {
-            let guests = after.groups.get(name).into_iter().flat_map(Group::guests);
+        for (name, old, new) in after.groups.changes_since(&self.views().groups) {
+            let guests = new.into_iter().flat_map(Group::guests);
             for new in guests.filter(|one| one.boot().is_some()) {
-                let old = before.get(name).and_then(|of| of.resources.get(&new.name));
+                let old = old.and_then(|of| of.resources.get(&new.name));
                 let digest = plain_boot_digest(&new.parameters);
                 let is_missed = old.is_some_and(|old| {
                     plain_boot_digest(&old.parameters) != digest

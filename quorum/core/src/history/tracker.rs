@@ -330,8 +330,12 @@ impl Tracker {
 
     fn changed_groups(&mut self, scene: &Scene<'_>) -> BTreeSet<String> {
         let views = scene.database.views();
-        let changed = views.groups.changed_since(&self.groups);
-        let mut changed: BTreeSet<String> = changed.into_iter().cloned().collect();
+        // A hold starts and ends no outage, and that of the cluster changes every group.
+        let changed = views.groups.changes_since(&self.groups).into_iter();
+        let changed = changed.filter(|(_, old, new)| {
+            !(old.zip(*new)).is_some_and(|(old, new)| new.differs_only_in_hold(old))
+        });
+        let mut changed: BTreeSet<String> = changed.map(|(name, ..)| name.clone()).collect();
         changed.append(&mut self.due);
         self.groups = views.groups.clone();
         for (node, state) in scene.states {

@@ -43,8 +43,8 @@ impl Blocks {
         if before.nodes.is_empty() {
             return;
         }
-        let changed = views.groups.changed_since(&before.groups).into_iter();
-        for group in changed.filter_map(|name| views.groups.get(name)) {
+        let changed = views.groups.changes_since(&before.groups).into_iter();
+        for group in changed.filter_map(|(.., new)| new) {
             for one in group.resources.values() {
                 if let Some(added) = one.added().filter(|added| *added > since) {
                     let key = (group.name.clone(), one.name.clone());

@@ -108,15 +108,12 @@ impl Node {
         let starts_from = self.first_startable_position(position);
         let present = own.filter(|own| self.runner.matches_node_and_start(&own.name, starts_from));
         if let Some(own) = present {
-            let changed = views.groups.changed_since(&self.views.views.groups);
-            let assigned = |name| assignments::own_assignment(views.groups.get(name)?, own);
-            let changed = changed.into_iter();
-            let changed = changed.flat_map(|name| {
+            let changed = views.groups.changes_since(&self.views.views.groups);
+            let changed = changed.into_iter().flat_map(|(name, _, group)| {
+                let assigned = group.and_then(|group| assignments::own_assignment(group, own));
                 let endpoints =
                     super::migration_endpoints::assignments_for_group(&views, name, own);
-                endpoints
-                    .into_iter()
-                    .chain([(name.clone(), assigned(name))])
+                endpoints.into_iter().chain([(name.clone(), assigned)])
             });
             self.runner.reassigned(now.at, position, changed);
         } else {

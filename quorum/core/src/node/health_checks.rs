@@ -25,9 +25,8 @@ impl Node {
 
     /// Passes the checks of the groups that have changed in `views` to the runner.
     pub(super) fn pass_health_checks(&mut self, views: &Views) {
-        for name in views.groups.changed_since(&self.views.views.groups) {
-            let group = views.groups.get(name).into_iter();
-            let resources = group.flat_map(|group| group.resources.values());
+        for (name, _, group) in views.groups.changes_since(&self.views.views.groups) {
+            let resources = group.into_iter().flat_map(|group| group.resources.values());
             let checks = resources.filter_map(|one| Some((one.name.clone(), *one.check.clone()?)));
             self.runner.set_health_checks(name, checks.collect());
         }

@@ -114,8 +114,8 @@ impl Node {
             (views.nodes.get(group.node()?)?.number == *node).then_some(group)
         });
         // Reports are interpreted by the durable views, so they may be obstacles for a newer entry.
-        let pending = views.groups.changed_since(&self.views().groups).into_iter();
-        let pending = pending.filter_map(|name| views.groups.get(name));
+        let pending = views.groups.changes_since(&self.views().groups).into_iter();
+        let pending = pending.filter_map(|(.., new)| new);
         let nodes = self.node_facts(now.at);
         let mut due = Vec::from_iter(troubled.chain(pending));
         let roll = placement::roll_agenda(newest, &nodes);

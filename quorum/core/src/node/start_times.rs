@@ -77,10 +77,12 @@ impl StartTimes {
         if self.began.is_empty() {
             return;
         }
-        let changed = new.groups.changed_since(&old.groups).into_iter();
-        let spoilt = BTreeSet::from_iter(changed.filter(|name| {
-            let both = old.groups.get(*name).zip(new.groups.get(*name));
-            both.is_none_or(|(old, new)| !starts_alike(old, new))
+        let changed = new.groups.changes_since(&old.groups).into_iter();
+        let spoilt = BTreeSet::from_iter(changed.filter_map(|(name, old, new)| {
+            let is_alike = old
+                .zip(new)
+                .is_some_and(|(old, new)| starts_alike(old, new));
+            (!is_alike).then_some(name)
         }));
         self.began.retain(|(_, group), _| !spoilt.contains(group));
     }

@@ -9,6 +9,7 @@ use super::unfenced_storage::UnfencedStorage;
 use super::{
     Cluster, Days, Measurement, Patience, RESOURCES_MAX, ReadResult, Resource, check_name,
 };
+use crate::SharedMap;
 use crate::database::Database;
 use crate::fencing_method::FencingMethod;
 use crate::ids::Position;
@@ -155,8 +156,8 @@ pub struct Group {
     /// The value of [`CLONE_PARAMETER`](super::CLONE_PARAMETER) when the resources were copied.
     pub(crate) clone_numbers: Option<String>,
 
-    /// The group's resources, by name.
-    pub resources: BTreeMap<String, Resource>,
+    /// The group's resources, by name. They are shared, because a hold copies every group.
+    pub resources: SharedMap<String, Resource>,
 }
 
 /// The assignment of a group to a node, identified by the position of its log entry.
@@ -304,7 +305,7 @@ impl Group {
             clone_numbers: read.text("clone")?,
             keeps_running: read.text("drain")?.as_deref() == Some("keep"),
             update,
-            resources,
+            resources: resources.into(),
         };
         Ok(Some(group.with_bound_node().with_hold(is_cluster_held)))
     }
@@ -315,6 +316,16 @@ impl Group {
         self.held = self.migration.is_none()
             && (self.has_own_hold || is_cluster_held && !self.is_released());
         self
+    }
+
+    /// Returns whether only [`Self::held`] distinguishes the two.
+    pub(crate) fn differs_only_in_hold(&self, other: &Self) -> bool {
+        let held = other.held;
+        self.held != held
+            && Self {
+                held,
+                ..self.clone()
+            } == *other
     }
 
     /// Returns the assigned node.

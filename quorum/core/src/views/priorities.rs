@@ -123,6 +123,15 @@ impl Occupancy {
     }
 }
 
+/// All that the index records about a group.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Claim<'a> {
+    size: Size,
+    priority: i16,
+    awaits: Option<&'a str>,
+    occupies: Option<(&'a str, Occupancy)>,
+}
+
 /// The [`Priorities`] of one version of the groups, computed when they are first read.
 ///
 /// One new requirement can change what every group inherits. Only planning reads the result, so the
@@ -188,52 +197,62 @@ impl Priorities {
     /// Turns the index of `before` into that of `after`. Updates only the groups that have changed,
     /// or that inherit another priority.
     fn updated(&self, before: &Groups, after: &Groups) -> Self {
-        fn inheritance(group: Option<&Group>) -> Vec<(&String, i16)> {
+        fn inheritance(group: Option<&Group>) -> impl Iterator<Item = (&String, i16)> {
             group
                 .into_iter()
                 .flat_map(|group| group.requirements().map(|name| (name, group.priority)))
-                .collect()
         }
-        let mut changed = BTreeSet::from_iter(after.changed_since(before));
-        let mut inherited = self.inherited.clone();
-        let inherits_otherwise =
-            |name: &&String| inheritance(before.get(*name)) != inheritance(after.get(*name));
-        if changed.iter().any(inherits_otherwise) {
-            inherited = inherited_in(after);
-            let sized = after.values().filter(|group| group.size != Size::default());
-            let heirs = sized.filter(|group| {
-                Precedence::of(group, inherited.get(group.configured_name())).priority
-                    != self.of(group)
-            });
-            changed.extend(heirs.map(|group| &group.name));
-        }
+        let mut changes = after.changes_since(before);
         let mut index = self.clone();
-        for old in changed.iter().filter_map(|name| before.get(*name)) {
-            index.update(old, false);
+        if (changes.iter()).any(|(_, old, new)| inheritance(*old).ne(inheritance(*new))) {
+            index.inherited = inherited_in(after);
+            let priority = |one: Option<&Precedence>| one.map(|one| one.priority);
+            let heirs = (index.inherited.changes_since(&self.inherited).into_iter())
+                .filter(|(_, old, new)| priority(*old) != priority(*new));
+            let heirs = BTreeSet::from_iter(heirs.map(|(name, ..)| name.as_str()));
+            let heirs = after
+                .iter()
+                .filter(|(_, group)| heirs.contains(group.configured_name()));
+            changes.extend(heirs.map(|(name, group)| (name, before.get(name), Some(group))));
+            changes.sort_by_key(|(name, ..)| *name);
+            changes.dedup_by_key(|(name, ..)| *name);
         }
-        index.inherited = inherited;
-        for new in changed.iter().filter_map(|name| after.get(*name)) {
-            index.update(new, true);
+        for (name, old, new) in changes {
+            let old = old.and_then(|group| self.claim_of(group));
+            let new = new.and_then(|group| index.claim_of(group));
+            if old != new {
+                index.update(name, old, false);
+                index.update(name, new, true);
+            }
         }
         index
     }
 
-    /// Adds a group to the index, or removes it.
-    fn update(&mut self, group: &Group, is_present: bool) {
-        if group.size == Size::default() {
+    /// Returns `None` for a group that declares no size.
+    fn claim_of<'a>(&self, group: &'a Group) -> Option<Claim<'a>> {
+        (group.size != Size::default()).then(|| Claim {
+            size: group.size,
+            priority: self.of(group),
+            awaits: group.awaits.as_deref(),
+            occupies: group.node().zip(Occupancy::of(group)),
+        })
+    }
+
+    /// Adds the claim of the group `name` to the index, or removes it.
+    fn update(&mut self, name: &str, claim: Option<Claim<'_>>, is_present: bool) {
+        let Some(claim) = claim else {
             return;
+        };
+        let Claim { size, priority, .. } = claim;
+        insert_or_remove(&mut self.sized, (priority, name.to_owned()), is_present);
+        if let Some(node) = claim.awaits {
+            self.reserved.update(node, priority, size, is_present);
         }
-        let priority = self.of(group);
-        insert_or_remove(&mut self.sized, (priority, group.name.clone()), is_present);
-        if let Some(node) = &group.awaits {
-            self.reserved.update(node, priority, group.size, is_present);
-        }
-        if let Some((node, occupancy)) = group.node().zip(Occupancy::of(group)) {
-            let entry = (node.to_owned(), occupancy, priority, group.name.clone());
+        if let Some((node, occupancy)) = claim.occupies {
+            let entry = (node.to_owned(), occupancy, priority, name.to_owned());
             insert_or_remove(&mut self.occupants, entry, is_present);
             if occupancy == Occupancy::Displaceable {
-                self.displaceable
-                    .update(node, priority, group.size, is_present);
+                self.displaceable.update(node, priority, size, is_present);
             }
         }
     }

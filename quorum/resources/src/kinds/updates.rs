@@ -23,8 +23,8 @@ impl ParameterUpdates {
         node: &str,
         groups: &SharedMap<String, Group>,
     ) -> Outcome {
-        let changed = groups.changed_since(&self.known).into_iter();
-        for group in changed.filter_map(|name| groups.get(name)) {
+        let changed = groups.changes_since(&self.known).into_iter();
+        for group in changed.filter_map(|(.., new)| new) {
             let Some(assignment) = group.assignment.as_ref().filter(|one| one.node == node) else {
                 continue;
             };

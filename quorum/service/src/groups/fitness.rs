@@ -119,9 +119,10 @@ impl Fitness {
         let mut outdated = groups_with_changed_records(&self.known, views);
         let mut has_other_resources = self.node != node;
         let role = |one: &Group| (one.node() == Some(node), one.wanted, one.failed.is_some());
-        for name in views.groups.changed_since(&self.groups) {
-            let both = self.groups.get(name).zip(views.groups.get(name));
-            let both = both.filter(|(old, new)| has_same_prerequisites(old, new));
+        for (name, old, new) in views.groups.changes_since(&self.groups) {
+            let both = old
+                .zip(new)
+                .filter(|(old, new)| has_same_prerequisites(old, new));
             has_other_resources |= both.is_none();
             if both.is_none_or(|(old, new)| role(old) != role(new)) {
                 outdated.insert(name.clone());

@@ -44,7 +44,7 @@ impl Part for TypeProbes {
 impl TypeProbes {
     fn follow_groups(&mut self, cx: &Context) {
         let groups = &cx.node.views().groups;
-        let changed = groups.changed_since(&self.known);
+        let changed = groups.changes_since(&self.known);
         if changed.is_empty() {
             return;
         }
@@ -52,8 +52,8 @@ impl TypeProbes {
         let is_probed = |group: &Group| {
             group.node() == Some(me) && group.resources.values().any(|one| has_probe(&one.kind))
         };
-        for name in changed {
-            if groups.get(name).is_some_and(is_probed) {
+        for (name, _, group) in changed {
+            if group.is_some_and(is_probed) {
                 self.probed.insert(name.clone());
             } else {
                 self.probed.remove(name);

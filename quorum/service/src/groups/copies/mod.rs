@@ -406,12 +406,12 @@ impl Part for Replication {
     fn handle(&mut self, cx: &mut Context, (): Self::Uses<'_>, wait: &mut Wait<'_>) {
         let at = now();
         let groups = &cx.node.views().groups;
-        for name in groups.changed_since(&self.known) {
-            match groups.get(name).and_then(|group| group.replicated().next()) {
+        for (name, _, group) in groups.changes_since(&self.known) {
+            match group.and_then(|group| group.replicated().next()) {
                 Some(_) => self.replicated.insert(name.clone()),
                 None => self.replicated.remove(name),
             };
-            match groups.get(name).and_then(|group| group.standby_of.clone()) {
+            match group.and_then(|group| group.standby_of.clone()) {
                 Some(leader) => self.readers.insert(name.clone(), leader),
                 None => self.readers.remove(name),
             };

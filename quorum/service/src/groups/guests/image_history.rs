@@ -17,11 +17,9 @@ pub(super) fn start(report: Reporter) -> io::Result<Sender<Groups>> {
     Builder::new().name("guest images".into()).spawn(move || {
         let mut before = Groups::default();
         for groups in inbox {
-            for name in groups.changed_since(&before) {
-                for guest in groups.get(name).into_iter().flat_map(Group::guests) {
-                    let known = before
-                        .get(name)
-                        .and_then(|of| of.resources.get(&guest.name));
+            for (name, old, new) in groups.changes_since(&before) {
+                for guest in new.into_iter().flat_map(Group::guests) {
+                    let known = old.and_then(|of| of.resources.get(&guest.name));
                     if let Some(running) = guest.running()
                         && known.is_none_or(|known| known.running() != Some(running))
                         && let Err(why) = remember_images(&guest.parameters, running)

@@ -70,9 +70,9 @@ impl Inventory {
         }
         let groups = &cx.node.views().groups;
         let before = std::mem::replace(&mut self.groups, groups.clone());
-        for name in groups.changed_since(&before) {
-            let [old, new] = [&before, groups].map(|all| {
-                all.get(name)
+        for (name, old, new) in groups.changes_since(&before) {
+            let [old, new] = [old, new].map(|group| {
+                group
                     .map(|group| users_in(group, (cluster, &cx.seat.name), node, has_systemd))
                     .unwrap_or_default()
             });

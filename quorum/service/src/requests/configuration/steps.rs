@@ -30,7 +30,7 @@ const GROUP_KEYS_MIN: usize = 4;
 
 /// The number of keys for which the removal of a group counts, because the owner updates its views
 /// after each.
-const REMOVAL_KEYS: usize = 8;
+const REMOVAL_KEYS: usize = 16;
 
 /// Maximum number of resources per step that need a preflight check on the nodes.
 const STEP_PREFLIGHTS_MAX: usize = 64;
