@@ -8,12 +8,13 @@
 //!   unaffected.
 
 use super::exit::{Exit, Failure};
+pub(crate) use super::report::Line;
 pub use super::report::Report;
 use anstream::stream::RawStream;
 use anstream::{AutoStream, ColorChoice};
 use anstyle::{AnsiColor, Style};
+use serde::Serialize;
 use serde_json::{Map, Value, json};
-use std::borrow::Borrow;
 use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
@@ -73,20 +74,27 @@ impl FromStr for ResultsDestination {
     }
 }
 
-/// A stream that strips colours when it is not a terminal.
-type Stream = AutoStream<Box<dyn Write + Send>>;
+struct Stream {
+    /// Without a buffer, a long report would take one system call for each line.
+    raw: io::BufWriter<Box<dyn Write + Send>>,
+    colour: ColorChoice,
+}
+
+impl Stream {
+    /// Returns a writer that removes colours and control characters, unless colours are on.
+    fn text(&mut self) -> AutoStream<&mut (dyn Write + 'static)> {
+        AutoStream::new(&mut self.raw, self.colour)
+    }
+}
 
 fn stream(raw: impl RawStream + Send + 'static, colour: Colour) -> Stream {
-    let choice = match colour {
+    let colour = match colour {
         Colour::Auto => AutoStream::choice(&raw),
         Colour::Always => ColorChoice::Always,
         Colour::Never => ColorChoice::Never,
     };
-    // Without a buffer, a long report would take one system call for each line.
-    AutoStream::new(
-        Box::new(io::BufWriter::new(raw)) as Box<dyn Write + Send>,
-        choice,
-    )
+    let raw = io::BufWriter::new(Box::new(raw) as _);
+    Stream { raw, colour }
 }
 
 /// The program's output streams and format.
@@ -156,16 +164,33 @@ impl Output {
 
     /// Prints one event of a stream and flushes it.
     pub fn event(&mut self, report: &dyn Report) -> Result<(), Failure> {
-        self.events([report].into_iter())
+        let json = self.json.then_some::<ToJson>(serde_json::to_vec);
+        self.write(|out| write_report(out, report, json))
     }
 
-    /// Prints events that need no waiting, without a system call for each. A closed pipe stops it.
-    pub(crate) fn events<'a>(
+    /// Prints a stream that needs no waiting, and flushes it at the end. A closed pipe stops it.
+    pub(crate) fn lines<L: Line>(
         &mut self,
-        mut reports: impl Iterator<Item = impl Borrow<dyn Report + 'a>>,
+        mut lines: impl Iterator<Item = L>,
     ) -> Result<(), Failure> {
-        let json = self.json.then_some::<ToJson>(serde_json::to_vec);
-        self.write(|out| reports.try_for_each(|report| write_report(out, report.borrow(), json)))
+        #[derive(Serialize)]
+        struct Document<'a, F> {
+            schema: &'a str,
+            #[serde(flatten)]
+            fields: F,
+        }
+
+        let (json, schema) = (self.json, &versioned(L::SCHEMA));
+        self.write(|Stream { raw, colour }| {
+            lines.try_for_each(|line| {
+                if !json {
+                    return line.text(raw, *colour != ColorChoice::Never);
+                }
+                let fields = line.json();
+                serde_json::to_writer(&mut *raw, &Document { schema, fields })?;
+                raw.write_all(b"\n")
+            })
+        })
     }
 
     /// Prints one update of a repeated report. On a terminal, it replaces the previous update.
@@ -179,13 +204,14 @@ impl Output {
 
     /// Prints text that `--json` does not affect: a schema, completions or a manual page.
     pub fn print_raw(&mut self, bytes: &[u8]) -> Result<(), Failure> {
-        self.write(|out| out.write_all(bytes))
+        self.write(|out| out.text().write_all(bytes))
     }
 
     /// Prints a message for the user, which programs can ignore.
     pub fn message(&mut self, text: &str) {
         // Failing to print a message is not fatal.
-        drop(writeln!(self.err, "qctl: {text}").and_then(|()| self.err.flush()));
+        let mut err = self.err.text();
+        drop(writeln!(err, "qctl: {text}").and_then(|()| err.flush()));
     }
 
     /// Replaces the progress line if stderr is a terminal. An empty `text` clears the line.
@@ -216,23 +242,20 @@ impl Output {
             // If results are discarded, the error document goes to stderr.
             self.muted = false;
             let document = Value::Object(build_json_document(report, Some(failure)));
-            drop(self.write(|out| writeln!(out, "{document:#}")));
+            drop(self.write(|out| writeln!(out.raw, "{document:#}")));
             return;
         }
         if let Some(report) = report {
-            drop(self.write(|out| report.text(out)));
+            drop(self.write(|out| report.text(&mut out.text())));
         }
-        drop(write_failure_text(&mut self.err, failure).and_then(|()| self.err.flush()));
+        drop(write_failure_text(&mut self.err.text(), failure));
     }
 
-    fn write(
-        &mut self,
-        print: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-    ) -> Result<(), Failure> {
+    fn write(&mut self, print: impl FnOnce(&mut Stream) -> io::Result<()>) -> Result<(), Failure> {
         if self.closed || self.muted {
             return Ok(());
         }
-        match print(&mut self.out).and_then(|()| self.out.flush()) {
+        match print(&mut self.out).and_then(|()| self.out.raw.flush()) {
             Ok(()) => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
                 self.closed = true;
@@ -250,15 +273,20 @@ impl Output {
 type ToJson = fn(&Map<String, Value>) -> serde_json::Result<Vec<u8>>;
 
 /// Writes a report in one piece, because stripping colours is slow for many small ones.
-fn write_report(out: &mut dyn Write, report: &dyn Report, json: Option<ToJson>) -> io::Result<()> {
-    let mut page = Vec::new();
+fn write_report(out: &mut Stream, report: &dyn Report, json: Option<ToJson>) -> io::Result<()> {
     if let Some(to_json) = json {
-        page = to_json(&build_json_document(Some(report), None))?;
+        let mut page = to_json(&build_json_document(Some(report), None))?;
         page.push(b'\n');
-    } else {
-        report.text(&mut page)?;
+        return out.raw.write_all(&page);
     }
-    out.write_all(&page)
+    let mut page = Vec::new();
+    report.text(&mut page)?;
+    out.text().write_all(&page)
+}
+
+/// Returns the value of a document's field `schema`.
+fn versioned(schema: &str) -> String {
+    format!("{schema}/1")
 }
 
 /// Returns whether `terminal` supports overwriting text.
@@ -341,7 +369,7 @@ pub(crate) fn build_json_document(
 ) -> Map<String, Value> {
     let schema = report.map_or("error", Report::schema);
     let mut document = Map::new();
-    document.insert("schema".to_owned(), json!(format!("{schema}/1")));
+    document.insert("schema".to_owned(), json!(versioned(schema)));
     if let Some(Value::Object(fields)) = report.map(Report::json) {
         document.extend(fields);
     }

@@ -4,24 +4,30 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 /// An epoch, a generation or another counter of a log.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct Number(#[schemars(pattern("^[0-9]+$"))] String);
+#[derive(JsonSchema)]
+pub(crate) struct Number(#[schemars(with = "String", pattern("^[0-9]+$"))] u64);
+
+impl Serialize for Number {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.0.format_into(&mut core::fmt::NumBuffer::new()))
+    }
+}
 
 impl From<u64> for Number {
     fn from(number: u64) -> Self {
-        Self(number.to_string())
+        Self(number)
     }
 }
 
 impl From<qlog::Epoch> for Number {
     fn from(epoch: qlog::Epoch) -> Self {
-        Self(epoch.to_string())
+        Self(epoch.0)
     }
 }
 
 impl From<qlog::Generation> for Number {
     fn from(generation: qlog::Generation) -> Self {
-        Self(generation.to_string())
+        Self(generation.0)
     }
 }
 

@@ -3,15 +3,15 @@
 use super::{failure, json, location};
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
-use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, Report};
+use crate::common::output::{DETAIL_STYLE, ERROR_STYLE, HEADING_STYLE, Line};
 use crate::common::words::quoted;
 use crate::disk::superblock::{Number, Owner, describe_owner};
+use anstyle::Style;
 use data_encoding::HEXLOWER;
 use qlog::inspect::{Item, dump};
 use qlog::{Epoch, Generation, Lsn};
 use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::PathBuf;
 
@@ -69,11 +69,11 @@ impl Args {
         let items = storage.check().and(items).map_err(failed)?;
         let (mut damaged, mut is_empty) = (0_u64, true);
         let readable = items.take_while(|_| storage.check().is_ok());
-        context.output.events(readable.map(|item| {
+        context.output.lines(readable.map(|item| {
             is_empty = false;
             damaged += u64::from(matches!(item, Item::Damage { .. }));
             let all = self.data;
-            Box::new(DumpReport { item, all }) as Box<dyn Report>
+            DumpLine { item, all }
         }))?;
         if context.output.is_closed() {
             return Ok(Exit::Done);
@@ -94,18 +94,35 @@ impl Args {
     }
 }
 
-struct DumpReport {
+struct DumpLine {
     item: Item,
     all: bool,
 }
 
-/// Renders bytes as ASCII, with a dot for each unprintable byte.
-fn to_printable_ascii(bytes: &[u8]) -> String {
-    let shown = |byte: &u8| match byte {
-        b' '..=b'~' => char::from(*byte),
-        _ => '.',
-    };
-    bytes.iter().map(shown).collect()
+/// Writes the first [`PREVIEW_BYTES`] as ASCII, with a dot for each unprintable byte.
+fn write_printable(page: &mut impl Write, bytes: &[u8]) -> io::Result<()> {
+    let mut shown = [b'.'; PREVIEW_BYTES];
+    for (shown, byte) in shown.iter_mut().zip(bytes) {
+        if matches!(byte, b' '..=b'~') {
+            *shown = *byte;
+        }
+    }
+    page.write_all(&shown[..bytes.len().min(PREVIEW_BYTES)])
+}
+
+/// Ends a record's line with its first bytes.
+fn write_preview(page: &mut impl Write, bytes: &[u8], is_coloured: bool) -> io::Result<()> {
+    if is_coloured {
+        DETAIL_STYLE.write_to(page)?;
+    }
+    write_printable(page, bytes)?;
+    if bytes.len() > PREVIEW_BYTES {
+        write!(page, "…")?;
+    }
+    if is_coloured {
+        DETAIL_STYLE.write_reset_to(page)?;
+    }
+    writeln!(page)
 }
 
 /// One item of a log, printed as one line of a stream.
@@ -149,19 +166,17 @@ pub(crate) struct Frame {
     frame_offset: u64,
 }
 
-impl Report for DumpReport {
-    fn schema(&self) -> &'static str {
-        "log-dump"
-    }
+impl Line for DumpLine {
+    const SCHEMA: &'static str = "log-dump";
 
-    fn json(&self) -> Value {
+    fn json(&self) -> impl Serialize {
         let frame = |lsn: Lsn, epoch: Epoch, generation: Generation, frame_offset| Frame {
             lsn: lsn.into(),
             epoch: epoch.into(),
             generation: generation.into(),
             frame_offset,
         };
-        let document = match &self.item {
+        match &self.item {
             Item::Record {
                 lsn,
                 epoch,
@@ -201,47 +216,36 @@ impl Report for DumpReport {
                 to: range.end,
                 resumed_at_lsn: resumed_at.map(json::Lsn::from),
             },
-        };
-        json!(document)
+        }
     }
 
-    fn text(&self, page: &mut dyn Write) -> io::Result<()> {
+    fn text(&self, page: &mut impl Write, is_coloured: bool) -> io::Result<()> {
+        let styled = |style| if is_coloured { style } else { Style::new() };
+        let (heading, error) = (styled(HEADING_STYLE), styled(ERROR_STYLE));
         match &self.item {
             Item::Record {
                 lsn, epoch, bytes, ..
             } => {
-                let shown = if self.all {
-                    0
-                } else {
-                    bytes.len().min(PREVIEW_BYTES)
-                };
-                let more = if !self.all && bytes.len() > PREVIEW_BYTES {
-                    "…"
-                } else {
-                    ""
-                };
-                writeln!(
+                write!(
                     page,
-                    "{lsn:>10}  epoch {epoch:<4} {:>8} bytes  {DETAIL_STYLE}{}{more}{DETAIL_STYLE:#}",
-                    bytes.len(),
-                    to_printable_ascii(&bytes[..shown])
+                    "{lsn:>10}  epoch {epoch:<4} {:>8} bytes  ",
+                    bytes.len()
                 )?;
-                if self.all {
-                    for (index, line) in bytes.chunks(BYTES_PER_LINE).enumerate() {
-                        writeln!(
-                            page,
-                            "            {:06x}  {:<32}  {}",
-                            index * BYTES_PER_LINE,
-                            HEXLOWER.encode(line),
-                            to_printable_ascii(line)
-                        )?;
-                    }
+                if !self.all {
+                    return write_preview(page, bytes, is_coloured);
+                }
+                writeln!(page)?;
+                for (index, line) in bytes.chunks(BYTES_PER_LINE).enumerate() {
+                    let (offset, digits) = (index * BYTES_PER_LINE, HEXLOWER.encode(line));
+                    write!(page, "            {offset:06x}  {digits:<32}  ")?;
+                    write_printable(page, line)?;
+                    writeln!(page)?;
                 }
                 Ok(())
             }
             Item::EpochStart { lsn, started, .. } => writeln!(
                 page,
-                "{lsn:>10}  {HEADING_STYLE}epoch {} begins{HEADING_STYLE:#}: {}; older epochs end before LSN {}",
+                "{lsn:>10}  {heading}epoch {} begins{heading:#}: {}; older epochs end before LSN {}",
                 started.epoch,
                 describe_owner(started.owner),
                 started.cut
@@ -264,7 +268,7 @@ impl Report for DumpReport {
                 );
                 writeln!(
                     page,
-                    "{lsn:>10}  {ERROR_STYLE}damage{ERROR_STYLE:#} in bytes {}..{}; {next}",
+                    "{lsn:>10}  {error}damage{error:#} in bytes {}..{}; {next}",
                     range.start, range.end
                 )
             }

@@ -1,6 +1,7 @@
 //! The JSON types that several `qctl log` documents share.
 
 use super::location::Location;
+use crate::disk::superblock::Number;
 use qlog::{OpenError, inspect};
 use schemars::JsonSchema;
 use scsi::linux::BlockDevice;
@@ -8,11 +9,11 @@ use serde::Serialize;
 
 /// A log sequence number.
 #[derive(Serialize, JsonSchema)]
-pub(crate) struct Lsn(#[schemars(pattern("^[0-9]+$"))] String);
+pub(crate) struct Lsn(Number);
 
 impl From<qlog::Lsn> for Lsn {
     fn from(lsn: qlog::Lsn) -> Self {
-        Self(lsn.to_string())
+        Self(lsn.0.into())
     }
 }
 
