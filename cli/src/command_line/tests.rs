@@ -147,9 +147,12 @@ fn help_lists_global_options_separately() {
 }
 
 #[test]
-fn no_top_level_command_has_an_alias() {
+fn no_lazy_command_has_an_alias() {
     // `Lazy` recognises a command only by its name.
-    for command in Cli::command().get_subcommands() {
+    let root = Cli::command();
+    let [disk, log] = ["disk", "log"].map(|name| root.find_subcommand(name).unwrap());
+    let parents = [&root, disk, log, disk.find_subcommand("pr").unwrap()];
+    for command in parents.into_iter().flat_map(clap::Command::get_subcommands) {
         assert_eq!(command.get_all_aliases().next(), None);
     }
 }

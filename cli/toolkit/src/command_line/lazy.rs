@@ -4,7 +4,7 @@
 //! clap's own `defer` changes the order of options and the descriptions, and hides commands from
 //! code that walks the tree. Here the tree is complete, except within [`only_for`].
 
-use clap::{ArgMatches, Args, Command, Error, FromArgMatches};
+use clap::{ArgMatches, Args, Command, Error, FromArgMatches, Subcommand};
 use std::cell::RefCell;
 use std::ffi::OsString;
 
@@ -13,10 +13,11 @@ thread_local! {
     static TYPED: RefCell<Option<Vec<OsString>>> = const { RefCell::new(None) };
 }
 
-/// The arguments of a command, which must have no alias.
+/// The arguments of a command, or a list of commands. No such command may have an alias.
+#[derive(Debug)]
 pub struct Lazy<A>(pub Box<A>);
 
-/// Returns the parser of `build`, with the arguments of only those commands that `typed` names.
+/// Returns the parser of `build`, with only those commands that `typed` names.
 pub(super) fn only_for(typed: &[OsString], build: fn() -> Command) -> Command {
     TYPED.set(Some(typed.to_vec()));
     let parser = build();
@@ -24,10 +25,34 @@ pub(super) fn only_for(typed: &[OsString], build: fn() -> Command) -> Command {
     parser
 }
 
+fn is_needed(command: &Command) -> bool {
+    let is_named = |words: &Vec<OsString>| words.iter().any(|word| word == command.get_name());
+    TYPED.with_borrow(|typed| typed.as_ref().is_none_or(is_named))
+}
+
+/// Omits the other commands, because clap would copy each global option into all of them.
+impl<S: Subcommand> Subcommand for Lazy<S> {
+    fn augment_subcommands(parent: Command) -> Command {
+        if TYPED.with_borrow(Option::is_none) {
+            return S::augment_subcommands(parent);
+        }
+        let mut all = S::augment_subcommands(Command::default());
+        let needed = all.get_subcommands_mut().filter(|one| is_needed(one));
+        parent.subcommands(needed.map(std::mem::take))
+    }
+
+    fn augment_subcommands_for_update(parent: Command) -> Command {
+        S::augment_subcommands_for_update(parent)
+    }
+
+    fn has_subcommand(name: &str) -> bool {
+        S::has_subcommand(name)
+    }
+}
+
 impl<A: Args> Args for Lazy<A> {
     fn augment_args(command: Command) -> Command {
-        let is_named = |words: &Vec<OsString>| words.iter().any(|word| word == command.get_name());
-        if TYPED.with_borrow(|typed| typed.as_ref().is_none_or(is_named)) {
+        if is_needed(&command) {
             A::augment_args(command)
         } else {
             command

@@ -16,7 +16,7 @@ pub struct Cli<V: Variant> {
     #[command(flatten)]
     global: Global,
     #[command(subcommand)]
-    command: Command<V>,
+    command: Lazy<Command<V>>,
 }
 
 #[derive(Subcommand)]
@@ -64,8 +64,8 @@ impl<V: Variant> Cli<V> {
     }
 
     /// Returns the command, if it is one of those that the variant adds at the top level.
-    pub const fn added_command(&self) -> Option<&V::Commands> {
-        if let Command::More(command) = &self.command {
+    pub fn added_command(&self) -> Option<&V::Commands> {
+        if let Command::More(command) = &*self.command.0 {
             Some(command)
         } else {
             None
@@ -74,7 +74,7 @@ impl<V: Variant> Cli<V> {
 
     /// Runs the command.
     pub fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        match self.command {
+        match *self.command.0 {
             Command::Demo(Lazy(args)) => args.run(context),
             Command::Disk(Lazy(args)) => args.run(V::held_by_service, context),
             Command::Log(Lazy(args)) => args.run(

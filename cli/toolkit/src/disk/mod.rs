@@ -49,6 +49,7 @@ pub(crate) mod view;
 pub(crate) mod wanted;
 pub(crate) mod watch;
 
+use crate::command_line::Lazy;
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 
@@ -66,38 +67,38 @@ Examples:
   qctl disk watch /dev/sdb                    watch for changes")]
 pub(crate) struct Args {
     #[command(subcommand)]
-    verb: Verb,
+    verb: Lazy<Verb>,
 }
 
 #[derive(clap::Subcommand, Debug)]
 enum Verb {
     /// List this host's disks, and what this process may do with them
-    List(list::Args),
+    List(Lazy<list::Args>),
     /// Show a disk's identity, registrations and reservation
-    Show(show::Args),
+    Show(Lazy<show::Args>),
     /// Show whether a disk's owner is alive, and which hosts wait for the disk
-    Status(status::Args),
+    Status(Lazy<status::Args>),
     /// Check whether a disk is suitable as a quorum disk (read-only by default)
-    Check(check::Args),
+    Check(Lazy<check::Args>),
     /// The second side of `check --with`, which ssh starts
     #[command(hide = true)]
     CheckAgent,
     /// Print changes to a disk's reservations as they happen
-    Watch(watch::Args),
+    Watch(Lazy<watch::Args>),
     /// List the disks that this machine holds, and the nodes that wait for them
-    Held(held::Args),
+    Held(Lazy<held::Args>),
     /// Hand a disk that this machine holds to another node
-    HandOver(hand_over::Args),
+    HandOver(Lazy<hand_over::Args>),
     /// Persistent reservations (SCSI-3, NVMe)
-    Pr(pr::Args),
+    Pr(Lazy<pr::Args>),
     /// SCSI-2 reservations
-    Scsi2(scsi2::Args),
+    Scsi2(Lazy<scsi2::Args>),
     /// Short for `scsi2 reserve`
-    Reserve(scsi2::ReserveArgs),
+    Reserve(Lazy<scsi2::ReserveArgs>),
     /// Short for `scsi2 release`
-    Release(scsi2::ReleaseArgs),
+    Release(Lazy<scsi2::ReleaseArgs>),
     /// Reset the logical unit, target, bus or host adapter (dangerous)
-    Reset(reset::Args),
+    Reset(Lazy<reset::Args>),
 }
 
 impl Args {
@@ -107,20 +108,20 @@ impl Args {
         ask_service: held::AskService,
         context: &mut Context,
     ) -> Result<Exit, Failure> {
-        match self.verb {
-            Verb::List(args) => args.run(context),
-            Verb::Show(args) => args.run(context),
-            Verb::Status(args) => args.run(context),
-            Verb::Check(args) => args.run(context),
+        match *self.verb.0 {
+            Verb::List(Lazy(args)) => args.run(context),
+            Verb::Show(Lazy(args)) => args.run(context),
+            Verb::Status(Lazy(args)) => args.run(context),
+            Verb::Check(Lazy(args)) => args.run(context),
             Verb::CheckAgent => check::serve(context),
-            Verb::Watch(args) => args.run(context),
-            Verb::Held(args) => args.run(ask_service, context),
-            Verb::HandOver(args) => args.run(context),
-            Verb::Pr(args) => args.run(context),
-            Verb::Scsi2(args) => args.run(context),
-            Verb::Reserve(args) => args.run(context),
-            Verb::Release(args) => args.run(context),
-            Verb::Reset(args) => args.run(context),
+            Verb::Watch(Lazy(args)) => args.run(context),
+            Verb::Held(Lazy(args)) => args.run(ask_service, context),
+            Verb::HandOver(Lazy(args)) => args.run(context),
+            Verb::Pr(Lazy(args)) => args.run(context),
+            Verb::Scsi2(Lazy(args)) => args.run(context),
+            Verb::Reserve(Lazy(args)) => args.run(context),
+            Verb::Release(Lazy(args)) => args.run(context),
+            Verb::Reset(Lazy(args)) => args.run(context),
         }
     }
 }

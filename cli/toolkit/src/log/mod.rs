@@ -39,6 +39,7 @@ pub(crate) mod view;
 
 pub(crate) use failure::READ_AGAIN_HINT;
 
+use crate::command_line::Lazy;
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 
@@ -68,31 +69,31 @@ Examples:
   qctl log retime /dev/mapper/quorum --profile medium --node 1")]
 pub(crate) struct Args {
     #[command(subcommand)]
-    verb: Verb,
+    verb: Lazy<Verb>,
 }
 
 #[derive(clap::Subcommand, Debug)]
 enum Verb {
     /// Create a log, in a new file or on a device
-    Create(create::Args),
+    Create(Lazy<create::Args>),
     /// Show a log's layout, owner, epoch and records, and the health of every copy
-    Show(show::Args),
+    Show(Lazy<show::Args>),
     /// Show who has owned a log and when, and what a cluster has changed
-    History(history::Args),
+    History(Lazy<history::Args>),
     /// Print a log's contents, record by record
-    Dump(dump::Args),
+    Dump(Lazy<dump::Args>),
     /// Read the whole log, and give a verdict for each part
-    Verify(verify::Args),
+    Verify(Lazy<verify::Args>),
     /// List the checkpoints and objects of a log, or extract one
-    Checkpoint(checkpoint::Args),
+    Checkpoint(Lazy<checkpoint::Args>),
     /// Copy the intact parts of a damaged log to a new one
-    Salvage(salvage::Args),
+    Salvage(Lazy<salvage::Args>),
     /// Let the copy from a salvage accept an owner, once its source is gone
-    Activate(activate::Args),
+    Activate(Lazy<activate::Args>),
     /// Move a log to another disk or file, which may be larger, and retire the old one
-    Move(moving::Args),
+    Move(Lazy<moving::Args>),
     /// Give the log of `qctl arbitrate` or of an election other times
-    Retime(retime::Args),
+    Retime(Lazy<retime::Args>),
 }
 
 impl Args {
@@ -104,17 +105,17 @@ impl Args {
         move_log: Run<moving::Args>,
         context: &mut Context,
     ) -> Result<Exit, Failure> {
-        match self.verb {
-            Verb::Create(args) => args.run(context),
-            Verb::Show(args) => args.run(context),
-            Verb::History(args) => args.run(decode, context),
-            Verb::Dump(args) => args.run(context),
-            Verb::Verify(args) => args.run(context),
-            Verb::Checkpoint(args) => args.run(context),
-            Verb::Salvage(args) => args.run(context),
-            Verb::Activate(args) => args.run(context),
-            Verb::Move(args) => move_log(&args, context),
-            Verb::Retime(args) => retime(&args, context),
+        match *self.verb.0 {
+            Verb::Create(Lazy(args)) => args.run(context),
+            Verb::Show(Lazy(args)) => args.run(context),
+            Verb::History(Lazy(args)) => args.run(decode, context),
+            Verb::Dump(Lazy(args)) => args.run(context),
+            Verb::Verify(Lazy(args)) => args.run(context),
+            Verb::Checkpoint(Lazy(args)) => args.run(context),
+            Verb::Salvage(Lazy(args)) => args.run(context),
+            Verb::Activate(Lazy(args)) => args.run(context),
+            Verb::Move(Lazy(args)) => move_log(&args, context),
+            Verb::Retime(Lazy(args)) => retime(&args, context),
         }
     }
 }

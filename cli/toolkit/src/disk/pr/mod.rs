@@ -18,6 +18,7 @@ mod unregister;
 
 pub(super) use clear::{clear_command, is_certain_holder};
 
+use crate::command_line::Lazy;
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use action::{Action, Operation, Query};
@@ -44,7 +45,7 @@ Examples:
   qctl disk pr preempt DISK --victim node:2 --yes --if TOKEN")]
 pub(crate) struct Args {
     #[command(subcommand)]
-    command: Command,
+    command: Lazy<Command>,
 }
 
 #[derive(clap::Subcommand, Debug)]
@@ -60,33 +61,33 @@ enum Command {
 #[derive(clap::Subcommand, Debug)]
 enum Verb<D: clap::Args> {
     /// List the registered keys
-    Keys(On<D, read::KeysArgs>),
+    Keys(Lazy<On<D, read::KeysArgs>>),
     /// Show the reservation's holder; exits with 36 if there is none
-    Holder(On<D, read::HolderArgs>),
+    Holder(Lazy<On<D, read::HolderArgs>>),
     /// Show each registration with its nexus, and the reservation
-    Status(On<D, read::StatusArgs>),
+    Status(Lazy<On<D, read::StatusArgs>>),
     /// Show the capabilities of the disk and its transport
-    Capabilities(On<D, read::CapabilitiesArgs>),
+    Capabilities(Lazy<On<D, read::CapabilitiesArgs>>),
     /// Check that this host's paths are registered correctly; exits with 36 if not
-    Audit(On<D, audit::Args>),
+    Audit(Lazy<On<D, audit::Args>>),
     /// Register this host's paths
-    Register(On<D, register::Args>),
+    Register(Lazy<On<D, register::Args>>),
     /// Remove this host's registration, and any reservation that it holds
-    Unregister(On<D, unregister::Args>),
+    Unregister(Lazy<On<D, unregister::Args>>),
     /// Take the reservation
-    Reserve(On<D, hold::ReserveArgs>),
+    Reserve(Lazy<On<D, hold::ReserveArgs>>),
     /// Release the reservation, and stay registered
-    Release(On<D, hold::ReleaseArgs>),
+    Release(Lazy<On<D, hold::ReleaseArgs>>),
     /// Remove the reservation and every registration (dangerous)
-    Clear(On<D, clear::Args>),
+    Clear(Lazy<On<D, clear::Args>>),
     /// Remove another host's registrations, and take over its reservation (dangerous)
-    Preempt(On<D, preempt::Args>),
+    Preempt(Lazy<On<D, preempt::Args>>),
     /// Hand the reservation to another nexus (dangerous)
-    Move(On<D, handover::MoveArgs>),
+    Move(Lazy<On<D, handover::MoveArgs>>),
     /// Replace a reservation that the disk lost (dangerous)
-    ReplaceLost(On<D, handover::ReplaceLostArgs>),
+    ReplaceLost(Lazy<On<D, handover::ReplaceLostArgs>>),
     /// Fix the registrations of this host's paths that `audit` reports (dangerous)
-    Repair(On<D, repair::Args>),
+    Repair(Lazy<On<D, repair::Args>>),
 }
 
 /// A subcommand's disks and its own options.
@@ -101,7 +102,7 @@ struct On<D: clap::Args, V: clap::Args> {
 impl Args {
     /// Runs the subcommand.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        match self.command {
+        match *self.command.0 {
             Command::Verb(verb) => {
                 let (disks, action) = verb.split();
                 disks.run(&action, context)
@@ -114,20 +115,20 @@ impl Args {
 impl<D: clap::Args> Verb<D> {
     fn split(self) -> (D, Action) {
         match self {
-            Self::Keys(args) => args.into_query_action(),
-            Self::Holder(args) => args.into_query_action(),
-            Self::Status(args) => args.into_query_action(),
-            Self::Capabilities(args) => args.into_query_action(),
-            Self::Audit(args) => args.into_query_action(),
-            Self::Register(args) => args.into_operation_action(),
-            Self::Unregister(args) => args.into_operation_action(),
-            Self::Reserve(args) => args.into_operation_action(),
-            Self::Release(args) => args.into_operation_action(),
-            Self::Clear(args) => args.into_operation_action(),
-            Self::Preempt(args) => args.into_operation_action(),
-            Self::Move(args) => args.into_operation_action(),
-            Self::ReplaceLost(args) => args.into_operation_action(),
-            Self::Repair(args) => args.into_operation_action(),
+            Self::Keys(Lazy(args)) => args.into_query_action(),
+            Self::Holder(Lazy(args)) => args.into_query_action(),
+            Self::Status(Lazy(args)) => args.into_query_action(),
+            Self::Capabilities(Lazy(args)) => args.into_query_action(),
+            Self::Audit(Lazy(args)) => args.into_query_action(),
+            Self::Register(Lazy(args)) => args.into_operation_action(),
+            Self::Unregister(Lazy(args)) => args.into_operation_action(),
+            Self::Reserve(Lazy(args)) => args.into_operation_action(),
+            Self::Release(Lazy(args)) => args.into_operation_action(),
+            Self::Clear(Lazy(args)) => args.into_operation_action(),
+            Self::Preempt(Lazy(args)) => args.into_operation_action(),
+            Self::Move(Lazy(args)) => args.into_operation_action(),
+            Self::ReplaceLost(Lazy(args)) => args.into_operation_action(),
+            Self::Repair(Lazy(args)) => args.into_operation_action(),
         }
     }
 }
