@@ -78,7 +78,7 @@ pub(crate) fn path_from_lazy_device(
 
 /// Builds a path from the first handle for reservation operations, the handle for raw SCSI
 /// commands, and a function that opens further handles.
-fn path_from_handles(
+pub(crate) fn path_from_handles(
     name: &str,
     way: AccessMethod,
     (nexus, lock_names): (Option<NexusId>, Vec<String>),

@@ -41,7 +41,7 @@ pub(super) struct Inventory<'a> {
 impl<'a> Inventory<'a> {
     pub(super) fn read(roots: &'a Roots) -> Self {
         let mut nodes_by_wwid: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for name in whole_disks(roots) {
+        for name in whole_disks(roots, |_| true) {
             if let Some(wwid) = wwid_of(&name, roots) {
                 nodes_by_wwid.entry(wwid).or_default().push(name);
             }
@@ -242,33 +242,31 @@ fn other_holders(name: &str, roots: &Roots) -> Vec<String> {
 }
 
 fn nodes_with_wwid(wwid: &str, roots: &Roots) -> BTreeSet<String> {
-    whole_disks(roots)
-        .filter(|name| wwid_of(name, roots).as_deref() == Some(wwid))
-        .collect()
+    whole_disks(roots, |name| wwid_of(name, roots).as_deref() == Some(wwid))
 }
 
 fn nodes_with_names(identity: &Identity, roots: &Roots) -> BTreeSet<String> {
     let matches_identity =
         |name: &String| identity.names.contains(name) || identity.wwid.as_ref() == Some(name);
-    whole_disks(roots)
-        .filter(|name| {
-            let page = sysfs::read_bytes(&roots.block(name).join("device/vpd_pg83"));
-            let page = page.and_then(|page| DeviceIdentification::parse(&page).ok());
-            let names = page.unwrap_or_default().names();
-            wwid_of(name, roots)
-                .iter()
-                .chain(&names)
-                .any(matches_identity)
-        })
-        .collect()
+    whole_disks(roots, |name| {
+        let page = sysfs::read_bytes(&roots.block(name).join("device/vpd_pg83"));
+        let page = page.and_then(|page| DeviceIdentification::parse(&page).ok());
+        let names = page.unwrap_or_default().names();
+        wwid_of(name, roots)
+            .iter()
+            .chain(&names)
+            .any(matches_identity)
+    })
 }
 
-/// Every block device but partitions and the hidden paths of NVMe, which have no node.
-fn whole_disks(roots: &Roots) -> impl Iterator<Item = String> {
+/// The wanted block devices, except partitions and the hidden paths of NVMe, which have no node.
+fn whole_disks(roots: &Roots, is_wanted: impl Fn(&str) -> bool) -> BTreeSet<String> {
     sysfs::list_dir(&roots.sys.join("class/block"))
         .into_iter()
+        .filter(|name| is_wanted(name))
         .filter(|name| !roots.block(name).join("partition").exists())
         .filter(|name| sysfs::read_text(&roots.block(name).join("hidden")).as_deref() != Some("1"))
+        .collect()
 }
 
 /// Reads the WWID, which SCSI exposes on the device and NVMe on the block device.
@@ -278,6 +276,9 @@ fn wwid_of(name: &str, roots: &Roots) -> Option<String> {
 }
 
 fn usages(disks: &BTreeSet<String>, roots: &Roots) -> Vec<Usage> {
+    if disks.is_empty() {
+        return Vec::new();
+    }
     MountAndSwapTables::read(roots).usages(disks, roots)
 }
 

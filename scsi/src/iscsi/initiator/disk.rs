@@ -6,7 +6,7 @@ use super::reconnect::{BackgroundLogin, SessionCount};
 use super::url::{Url, split_session};
 use super::{arbiter_isid, lun_isid, os, own_isid, verbs_isid};
 use crate::disk::attempt::{Progress, gather, timeout_error};
-use crate::disk::paths::path_from_device;
+use crate::disk::paths::path_from_handles;
 use crate::disk::same_unit::SameUnit;
 use crate::disk::{
     AccessMethod, ArbiterPreview, Disk, Identity, OpenError, Options, Path, PlannedSession,
@@ -383,6 +383,7 @@ fn build_path(
     let named = (Some(id), names);
     let observer = check.clone();
     let open = move || Ok(SameUnit::guard(check.as_ref(), device.clone()));
-    let path = path_from_device(&name, AccessMethod::Iscsi, named, options, open)?;
+    let handles = (open()?, open()?);
+    let path = path_from_handles(&name, AccessMethod::Iscsi, named, options, handles, open)?;
     Ok(SameUnit::observe(observer, path))
 }

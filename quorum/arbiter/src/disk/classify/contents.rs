@@ -133,7 +133,7 @@ impl Contents {
         disk: &mut Source<'_>,
         partition: Option<u8>,
         start: u64,
-    ) -> Result<Vec<u8>, CommandError> {
+    ) -> Result<Aligned, CommandError> {
         let head = disk.read(start, END_BYTES)?;
         // A log's records can hold any bytes, which must not keep a successor from the disk.
         let superblocks = &head[..SUPERBLOCKS_BYTES];

@@ -13,7 +13,7 @@ pub(super) struct Source<'a> {
 
 impl Source<'_> {
     /// Returns `length` bytes from any offset, with zeros for those beyond the end of the disk.
-    pub(super) fn read(&mut self, offset: u64, length: usize) -> Result<Vec<u8>, CommandError> {
+    pub(super) fn read(&mut self, offset: u64, length: usize) -> Result<Aligned, CommandError> {
         let block = u64::from(self.geometry.block_bytes);
         let (start, end) = (offset / block * block, self.geometry.bytes / block * block);
         let skipped = usize::try_from(offset - start).unwrap_or(0);
@@ -28,6 +28,8 @@ impl Source<'_> {
             (self.read_blocks)(at, piece)?;
             at += piece.len() as u64;
         }
-        Ok(bytes[skipped..skipped + length].to_vec())
+        bytes.copy_within(skipped..skipped + length, 0);
+        bytes.resize(length);
+        Ok(bytes)
     }
 }
