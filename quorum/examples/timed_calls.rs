@@ -3,7 +3,7 @@
 #![expect(clippy::print_stdout, reason = "an example")]
 
 use qlog::storage::FileStorage;
-use qlog::{Claim, Fencing, Owner, Store};
+use qlog::{Claim, Fencing, Owner, Store, WriteError};
 use quorum::election::{Election, State, StateError};
 use scsi::{Access, SharedDisk};
 use std::error::Error;
@@ -60,9 +60,10 @@ fn main() -> Result<(), Box<dyn Error>> {
             let claim = Claim::new(Owner::default(), Fencing::Unfenced);
             let log = qlog::open(file, &mut ())?.claim(claim)?;
             time(1, || {
-                (0..count).try_for_each(|_| log.append(&RECORD).map(drop))?;
-                log.close()
-            })
+                (1..count).try_for_each(|_| log.append(&RECORD).map(drop))?;
+                log.commit(log.append(&RECORD)?).map_err(WriteError::from)
+            })?;
+            Ok(log.close()?)
         }
         "Store::commit" => {
             let mut store = Store::<Records>::open_or_create(place)?;
