@@ -1,10 +1,20 @@
 //! Begins and ends the maintenance hold of the whole cluster.
 
-use super::code;
 use super::validator::{Validated, Validator, refuse};
+use super::{Verb, code};
 use crate::database::Effect;
 use crate::views::{Cluster, hold};
 use std::time::Duration;
+
+impl Verb {
+    /// Returns whether the change begins, renews or ends the hold, and does nothing else.
+    pub(super) const fn sets_cluster_hold(&self) -> bool {
+        matches!(
+            self,
+            Self::HoldCluster { .. } | Self::HoldClusterFor { .. } | Self::UnholdCluster
+        )
+    }
+}
 
 impl Validator<'_> {
     /// Holds the cluster until the owner's wall clock reads `until_ms`.

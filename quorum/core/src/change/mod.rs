@@ -242,7 +242,8 @@ impl Change {
             return Ok(effects);
         }
         check_size(&effects)?;
-        if !effects.iter().any(Effect::concerns_cluster) {
+        // A hold invalidates nothing, and the views after it would copy every group.
+        if !effects.iter().any(Effect::concerns_cluster) || self.verb.sets_cluster_hold() {
             return Ok(effects);
         }
         let mut after = newest.with(&effects);
@@ -279,7 +280,7 @@ impl Change {
         unfenced::check_change(&self.verb, &scope.groups, newest.views(), after.views())?;
         async_loss::check_change(&self.verb, &scope.groups, newest.views(), after.views())?;
         type_names::check_change(&self.verb, &scope.groups, newest.views(), after.views())?;
-        validator.check_sends_none_away(&scope.groups, &after)?;
+        validator.check_sends_none_away(scope.groups.union(&scope.successors), &after)?;
         secrets::check_references(&effects, &after)?;
         if let Verb::AddResource { group, .. } | Verb::SetResource { group, .. } = &self.verb {
             validator.check_can_follow_disk(group, &after)?;

@@ -6,7 +6,6 @@ use crate::database::Database;
 use crate::placement::is_sent_away;
 use crate::views::Group;
 use quorum_advice::advice;
-use std::collections::BTreeSet;
 
 impl Validator<'_> {
     pub(super) fn check_move_loses_nothing(&self, group: &Group) -> Validated<()> {
@@ -15,9 +14,9 @@ impl Validator<'_> {
     }
 
     /// Checks the `changed` groups, and all for which a node reports a possible loss.
-    pub(super) fn check_sends_none_away(
-        &self,
-        changed: &BTreeSet<String>,
+    pub(super) fn check_sends_none_away<'a>(
+        &'a self,
+        changed: impl Iterator<Item = &'a String>,
         after: &Database,
     ) -> Validated<()> {
         let nodes = self.seen.nodes.values();

@@ -12,8 +12,8 @@ use crate::kinds::TypeFacts;
 use crate::level::Level;
 use crate::type_rules::TypeRules;
 use crate::views::{
-    AddressHolder, GROUPS_MAX, Group, NETWORKS_MAX, NODES_MAX, Object, ReferenceTarget, Resource,
-    Views, configured_name, is_label,
+    AddressHolder, GROUPS_MAX, Group, Instances, NETWORKS_MAX, NODES_MAX, Object, ReferenceTarget,
+    Resource, Views, configured_name, is_label,
 };
 use quorum_advice::{Advice, advice};
 use std::collections::BTreeSet;
@@ -30,6 +30,9 @@ pub(super) struct Problem {
 #[derive(Debug, Default)]
 pub(super) struct Scope {
     pub(super) groups: BTreeSet<String>,
+    /// The groups that start after a changed group. They are in `groups` instead if its [`outline`]
+    /// changes, because nothing else about it can invalidate them.
+    pub(super) successors: BTreeSet<String>,
     addresses: BTreeSet<IpAddr>,
     /// Nodes that may be referenced although they have not joined yet.
     pub(super) awaited: BTreeSet<String>,
@@ -49,6 +52,18 @@ impl Scope {
         for views in [before, after] {
             for object in &objects {
                 scope.add_object(views, object);
+            }
+        }
+        for object in &objects {
+            if let Object::Group(name) = object {
+                let target = ReferenceTarget::After(name.clone());
+                let referrers = after.index.referrers(&target);
+                let names = referrers.map(|name| configured_name(name).to_owned());
+                if outline(before, name) == outline(after, name) {
+                    scope.successors.extend(names);
+                } else {
+                    scope.groups.extend(names);
+                }
             }
         }
         let is_relabelled = |object: &Object| {
@@ -76,7 +91,6 @@ impl Scope {
         };
         match object {
             Object::Group(name) => {
-                naming(ReferenceTarget::After(name.clone()));
                 naming(ReferenceTarget::Apart(name.clone()));
                 naming(ReferenceTarget::With(name.clone()));
                 self.groups.insert(name.clone());
@@ -158,6 +172,11 @@ pub(super) fn find_problems(views: &Views, scope: &Scope) -> BTreeSet<Problem> {
         found.report(code::USAGE, text);
     }
     found.0
+}
+
+/// Returns all that the checks of a group read about a group after which it starts.
+fn outline(views: &Views, name: &str) -> Option<(Option<Instances>, bool)> {
+    group_unless_deleting(views, name).map(|group| (group.instances, group.keeps_running))
 }
 
 /// Returns the named group, or the parent of an instance, unless it is being deleted.
