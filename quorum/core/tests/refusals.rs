@@ -1,8 +1,8 @@
 //! Refusals between this version and 0.1.6, in both directions.
 
 use minicbor::{Decode, Encode};
+use quorum_core::database::typed_refusal;
 use quorum_core::database::{Refusal, RefusalKind};
-use quorum_core::node::compat::typed_refusal;
 use quorum_core::wire::to_bytes;
 use quorum_core::{Step, advice};
 

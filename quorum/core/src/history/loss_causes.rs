@@ -4,7 +4,6 @@
 
 use super::{Entry, Kind};
 use crate::database::{Database, Key, Value};
-use crate::node::compat::lost_node_in;
 use crate::views::key;
 
 /// Number of causes that are kept for each node.
@@ -69,6 +68,12 @@ impl LossCause {
 /// Returns the cause of an outage that began with the loss of `node`.
 pub(super) fn lost_text(node: &str) -> String {
     format!("node {node} was lost")
+}
+
+/// Returns the node of a [`lost_text`] in a stored cause, whose entry has no field for it.
+fn lost_node_in(cause: &str) -> Option<&str> {
+    let (before, _) = cause.split_once(" was lost")?;
+    Some(before.rsplit_once("node ")?.1)
 }
 
 fn causes_key(node: &str) -> Key {

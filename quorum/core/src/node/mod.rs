@@ -22,7 +22,6 @@ mod backlog;
 mod blocked;
 mod boot;
 mod catch_up;
-pub mod compat;
 mod consent;
 mod continuity;
 mod disk_set;

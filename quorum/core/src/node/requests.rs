@@ -537,7 +537,7 @@ impl Node {
 
     pub(super) fn deliver_reply(&mut self, ticket: u64, mut answer: Answer) {
         if let Answer::Refused { refusal } = answer {
-            let refusal = super::compat::typed_refusal(refusal);
+            let refusal = crate::database::typed_refusal(refusal);
             answer = Answer::Refused { refusal };
         }
         let output = self.requests.record_reply(ticket, answer);

@@ -35,6 +35,7 @@ mod runs;
 mod situations;
 mod steps;
 mod storage;
+mod update_texts;
 mod withheld;
 
 pub use crate::unit::Unit;
@@ -45,6 +46,9 @@ pub(crate) use run::{Setback, Situation};
 pub use steps::{RELEASE_WAIT, Step, StepAnswer, StepId, StepOutput, Stepping};
 pub(crate) use storage::CLEANING_UP;
 pub use storage::{CachedWrites, DISCARD_FAILED, StorageAccess};
+pub use update_texts::{
+    GuestRemark, MOVED_LIVE, describe_exit, describe_progress, is_process_exit,
+};
 
 use crate::Instant;
 use crate::ids::Position;

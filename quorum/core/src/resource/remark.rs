@@ -1,11 +1,11 @@
 //! What a node reports about a resource in addition to its state.
 
+use super::update_texts::JOB_RUNNING;
 use super::{Spec, State};
 use crate::health_check::{FAILING_PREFIX, WAITING_PREFIX};
 use crate::kinds::TypeFacts;
 use crate::migration::Verdict;
 use crate::migration::group_of_side;
-use crate::node::compat::JOB_RUNNING;
 use minicbor::{Decode, Encode};
 use std::fmt;
 

@@ -18,8 +18,8 @@ use crate::invite::{Invitations, Secret, Token};
 use quorum_arbiter::host::now;
 use quorum_arbiter::process::threads;
 use quorum_core::database::Refusal;
+use quorum_core::database::typed_refusal;
 use quorum_core::level::Level;
-use quorum_core::node::compat;
 use quorum_core::wire;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -358,7 +358,7 @@ async fn send_request(
         }
         Some((&REPLY_REFUSED_PLAIN, why)) => {
             let plain = Refusal::from(&*String::from_utf8_lossy(why)).into_plain();
-            Err(JoinError::Refused(compat::typed_refusal(plain)))
+            Err(JoinError::Refused(typed_refusal(plain)))
         }
         Some(_) | None => Err(unknown(connection)),
     }

@@ -20,7 +20,7 @@ use quorum_arbiter::host::now;
 use quorum_core::Instant;
 use quorum_core::guest::boot_digest;
 use quorum_core::migration::{MIGRATION_ID_PARAMETER, Verdict};
-use quorum_core::node::compat::MOVED_LIVE;
+use quorum_core::resource::MOVED_LIVE;
 use std::path::Path;
 use std::thread::{Builder, sleep};
 use std::time::{Duration, SystemTime};

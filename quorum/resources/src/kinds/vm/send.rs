@@ -20,7 +20,7 @@ use quorum_arbiter::host::now;
 use quorum_arbiter::host::realtime::make_thread_preferred;
 use quorum_arbiter::keeper::descendants;
 use quorum_core::migration::{ASSIGNMENT, TARGET, Verdict};
-use quorum_core::node::compat::describe_progress;
+use quorum_core::resource::describe_progress;
 use quorum_core::views::memory_text;
 use std::ffi::OsStr;
 use std::sync::LazyLock;

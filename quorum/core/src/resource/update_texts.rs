@@ -3,15 +3,15 @@
 //! An update has only a text, and a worker keeps running while its service is upgraded.
 //! The recognised parts of these texts therefore cannot change.
 
+use super::Job;
 use crate::kinds::{NO_RUN_PREFIX, RUN_FAILED_PREFIX};
 use crate::migration::Verdict;
-use crate::resource::Job;
 use std::time::Duration;
 
 /// The prefix of a guest's status remark after a live migration.
 pub const MOVED_LIVE: &str = "moved here live";
 /// The end of a timer's message while its job is running.
-pub(crate) const JOB_RUNNING: &str = "its job is running";
+pub(super) const JOB_RUNNING: &str = "its job is running";
 const AFTER_SECONDS: &str = " s, ";
 const KILLED: &str = "it was killed by signal";
 const EXITED: &str = "it exited with status";

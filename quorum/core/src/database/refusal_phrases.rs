@@ -2,7 +2,7 @@
 //!
 //! The nodes of 0.1.6 look for the same phrases in this version's refusals, so they have to stay.
 
-use crate::database::{Refusal, RefusalKind};
+use super::{Refusal, RefusalKind};
 
 /// The end of every refusal that needs consent.
 const ADD_YES: &str = "add --yes";
