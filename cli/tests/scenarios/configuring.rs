@@ -1,6 +1,7 @@
 //! `config export`, `config apply` and `--dry-run` on running clusters.
 
 use crate::fixtures::configuring::{actions, apply, export, workload_toml};
+use crate::shortage::status_kib;
 use crate::world::{World, until, use_default_profile};
 use serde_json::json;
 
@@ -40,6 +41,21 @@ fn a_plan_outlasts_a_failover_and_is_applied_by_the_next_owner() {
             .then_some(())
     });
     assert_eq!(apply(&world, "b", &edited, &[]).done()["changed"], false);
+}
+
+#[test]
+fn the_service_does_not_pay_for_a_plan_with_its_memory() {
+    const KEYS: u64 = 10_000;
+    let world = World::cluster(&["a"]);
+    let peak_kib = || status_kib(world.service("a").unwrap(), "VmHWM:");
+    let file = |keys| String::from_iter((0..keys).map(|key| format!("apps.k{key} = 1\n")));
+    apply(&world, "a", file(1), &["--dry-run"]).done();
+    let before = peak_kib();
+    let plan = apply(&world, "a", file(KEYS), &["--dry-run"]).done();
+    assert_eq!(plan["changes"].as_array().unwrap().len() as u64, KEYS);
+    // The planner needs 3 KiB for each key.
+    let rise = peak_kib() - before;
+    assert!(rise < KEYS, "{rise} KiB");
 }
 
 #[test]

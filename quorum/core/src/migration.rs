@@ -55,19 +55,25 @@ impl Stage {
 }
 
 /// A task that a node performs for a migration. Its resource is online once it has a [`Verdict`].
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
 pub enum Step {
     /// The target runs its own checks, and keeps its copy of the guest until the migration ends.
+    #[n(0)]
     Receive,
     /// The source checks the guest and the connection to the target.
+    #[n(1)]
     Check,
     /// The source confirms that it has reached the stage in which the group's other resources stop.
+    #[n(2)]
     Quiet,
     /// The source copies the guest once, and waits for libvirt to finish.
+    #[n(3)]
     Send,
     /// The source makes [`Self::Send`] abort.
+    #[n(4)]
     Cancel,
     /// The source resumes the guest, which has not migrated.
+    #[n(5)]
     Resume,
 }
 
@@ -118,16 +124,20 @@ pub enum Verdict {
 }
 
 /// A step's verdict, as reported to the owner.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct ObservedStep {
     /// The migration that the step belongs to.
+    #[n(0)]
     pub migration: Position,
     /// The step.
+    #[n(1)]
     pub step: Step,
     /// The step's result.
+    #[n(2)]
     pub verdict: Verdict,
     /// Whether the reporting node had at most one of the group's resources when it reported this
     /// verdict.
+    #[n(3)]
     pub is_alone: bool,
 }
 

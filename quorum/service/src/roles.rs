@@ -1,9 +1,11 @@
 //! The hidden roles of `qctl` and of a program that embeds a node: the keeper of one command, the
 //! monitor of a cluster node's groups, the worker of a resource, the runner of a check program or
-//! of a roll's command, the launcher of a command, the watchdog keeper, the guard of keepers.
+//! of a roll's command, the launcher of a command, the watchdog keeper, the guard of keepers, the
+//! planner of a configuration file.
 //!
 //! Units, packages and helpers of earlier versions pass these arguments, so they never change.
 
+use crate::requests::planner;
 use crate::roll::hook::runner;
 use clap::Parser;
 use quorum_api::exit::Exit;
@@ -55,6 +57,9 @@ pub enum Role {
     /// The launcher of a command that has a user, an environment file or a directory
     #[command(name = launch::ROLE, hide = true)]
     Launcher,
+    /// The planner of a configuration file
+    #[command(name = planner::ROLE, hide = true)]
+    Planner,
     /// A test of whether a user may enter directories and run programs
     #[command(name = launch::permissions::ROLE, hide = true)]
     Permissions {
@@ -97,6 +102,7 @@ impl Role {
             check_program::ROLE,
             runner::ROLE,
             launch::ROLE,
+            planner::ROLE,
             launch::permissions::ROLE,
         ]
         .iter()
@@ -137,6 +143,7 @@ impl Role {
                     .map(|()| Exit::Done)
                     .map_err(|error| io_failure("cannot run the roll's command", &error))
             }
+            Self::Planner => planner::serve().map_err(|error| io_failure("cannot plan", &error)),
             Self::CheckProgram => check_program::serve()
                 .map(|()| Exit::Done)
                 .map_err(|error| io_failure("cannot run the health check", &error)),

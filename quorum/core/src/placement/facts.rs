@@ -6,79 +6,107 @@ use crate::guest::Notice;
 use crate::ids::{Incarnation, NodeNumber};
 use crate::node::NodeReport;
 use crate::views::{Node, Size, Views};
+use minicbor::{Decode, Encode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The cluster state as observed by the owner. It is never logged, so each new owner collects it
 /// again.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Facts {
     /// The name of the node that owns the quorum disk. A node without an owner names itself.
+    #[n(0)]
     pub owner: String,
     /// The nodes by name. A node without an entry is unreachable and may still run its groups.
+    #[n(1)]
     pub nodes: BTreeMap<String, NodeFacts>,
     /// The reports by group. A group has no entry if nothing has been reported about it.
+    #[n(2)]
     pub groups: BTreeMap<String, ObservedGroup>,
     /// The findings about guests, by group and kind, and then by node.
+    #[n(3)]
     pub notices: BTreeMap<(String, Notice), BTreeMap<String, String>>,
     /// Whether the whole cluster has just started.
+    #[n(4)]
     pub cold: bool,
 }
 
 /// The state of one node as observed by the owner.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct NodeFacts {
     /// The most recently seen incarnation of the node's service.
+    #[n(0)]
     pub incarnation: Option<Incarnation>,
     /// Whether the node is a member.
+    #[n(1)]
     pub member: bool,
     /// The time since the node last became reachable or unreachable.
+    #[n(2)]
     pub up_for: Duration,
     /// Whether every lease of the node has expired, and its monitors have had time to stop.
+    #[n(3)]
     pub end_is_over: bool,
     /// The memory and processors that the node has available for groups.
+    #[n(4)]
     pub size: Size,
     /// What is wrong with the node.
+    #[n(5)]
     pub faults: Faults,
     /// The groups that are online on the node with a failed resource or a failing health check.
+    #[n(6)]
     pub failing_groups: BTreeSet<String>,
     /// The groups in which a timer's job is running on the node.
+    #[n(7)]
     pub groups_with_jobs: BTreeSet<String>,
     /// The groups whose storage gate stays closed on the node, each with the reason.
+    #[n(8)]
     pub closed_gates: BTreeMap<String, String>,
     /// Whether the cause of [`Gap::Certificate`] is that the node cannot listen.
+    #[n(9)]
     pub is_https_down: bool,
     /// The quorum disks whose [`Gap::Disk`] stands for a failed rehearsal.
+    #[n(10)]
     pub failed_rehearsals: BTreeSet<String>,
     /// The quorum disks that the node holds, and that no other could take in time.
+    #[n(11)]
     pub slow_changes: BTreeSet<String>,
     /// What a move would lose, for each group whose primary is on the node.
+    #[n(12)]
     pub move_losses: BTreeMap<String, MoveLosses>,
     /// The resources that run on the node without their group, as pairs of group and resource.
+    #[n(13)]
     pub strays: BTreeSet<(String, String)>,
 }
 
 /// What is wrong with a node. The planner takes shortcuts for nodes that have the default value.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Faults {
     /// The networks on which the node is unreachable, each with the reason.
+    #[n(0)]
     pub networks: BTreeMap<String, String>,
     /// What else the node cannot reach or use, each with the reason.
+    #[n(1)]
     pub gaps: BTreeMap<Gap, String>,
     /// The networks whose references do not reply to the node, each with the nodes that confirm
     /// that the fault is its own.
+    #[n(2)]
     pub unanswered: BTreeMap<String, Vec<String>>,
     /// Whether the node answers heartbeats but receives no changes.
+    #[n(3)]
     pub is_lagging: bool,
     /// How long ago the node's last lease and its time to freeze ran out. A forecast assumes
     /// [`Duration::MAX`].
+    #[n(4)]
     pub expired_for: Option<Duration>,
     /// Whether a forecast assumes that the node has been switched off.
+    #[n(5)]
     pub is_assumed_off: bool,
     /// How long the node has been unreachable at least. A forecast assumes that no wait for its
     /// return is left, and has `None`.
+    #[n(6)]
     pub silent_for: Option<Duration>,
     /// Whether the node vanished together with most others, of which one then asked for the disk.
+    #[n(7)]
     pub is_partitioned: bool,
 }
 

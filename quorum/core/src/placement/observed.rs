@@ -3,48 +3,62 @@
 use crate::ids::Position;
 use crate::migration::ObservedStep;
 use crate::views::Views;
+use minicbor::{Decode, Encode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The reported state of one group.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Encode, Decode)]
 pub struct ObservedGroup {
     /// The assignment that is online.
+    #[n(0)]
     pub online: Option<Position>,
     /// How long the group has been continuously online under its reported assignment.
+    #[n(1)]
     pub online_for: Duration,
     /// The failed resources without which the group stays online.
+    #[n(2)]
     pub failed_resources: BTreeSet<String>,
     /// The assignment that has resources waiting to start or restart.
+    #[n(3)]
     pub pending: Option<Position>,
     /// The assignment that the node has stopped after being instructed to. A failure does not count
     /// as a stop.
+    #[n(4)]
     pub stopped: Option<Position>,
     /// The failure of an assignment whose resources have used up their restarts.
+    #[n(5)]
     pub failed: Option<ObservedFailure>,
     /// The nodes that currently cannot run the group, each with a reason such as a leftover mount.
+    #[n(6)]
     pub unable: BTreeMap<String, String>,
     /// The results of the group's migration steps.
+    #[n(7)]
     pub steps: Vec<ObservedStep>,
 }
 
 /// A group's failure as reported by its node.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct ObservedFailure {
     /// The assignment that has failed.
+    #[n(0)]
     pub assignment: Position,
     /// A description of which resource failed, and why.
+    #[n(1)]
     pub why: String,
     /// The name of the failed resource, if known.
+    #[n(2)]
     pub resource: Option<String>,
 }
 
 /// Wall-clock time, used for periods on the order of hours and never for ordering events.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Encode, Decode)]
 pub struct Clock {
     /// Milliseconds since 1970.
+    #[n(0)]
     pub wall_ms: u64,
     /// Local time in minutes since midnight, including daylight saving time.
+    #[n(1)]
     pub minute: u16,
 }
 

@@ -17,6 +17,7 @@ use quorum_net::identity::Identity;
 use quorum_net::log_keys::LogKeys;
 use quorum_net::seat::Seat;
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The node's state machine, its identity, and the handles for reporting events and sending
@@ -54,6 +55,8 @@ pub(crate) struct Context {
     pub(crate) times: ClusterTimes,
     pub(crate) started: Instant,
     pub(crate) places: Places,
+    /// The executable that runs the hidden roles.
+    pub(crate) program: PathBuf,
     /// Random bits for the next request ids, fetched from the OS in bulk.
     pub(crate) random: Vec<[u8; 16]>,
 }

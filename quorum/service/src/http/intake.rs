@@ -384,6 +384,7 @@ async fn finish_reply(
         ReplyWork::Expensive(kind, find) => {
             Ok(whole(kind, throttle.build_expensive_reply(find).await?))
         }
+        ReplyWork::File(json) => Ok(response(StatusCode::OK, JSON, ResponseBody::File(json))),
         ReplyWork::Problem(problem) => Err(problem),
         ReplyWork::Stream(write) => {
             let acquire = |streams: &Arc<Semaphore>| {

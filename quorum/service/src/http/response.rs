@@ -8,6 +8,8 @@ use hyper::{Response, StatusCode};
 use quorum_api::admin::{Failed, POSITION_HEADER, Problem, STALE_HEADER};
 use serde::Serialize;
 use std::convert::Infallible;
+use std::fs::File;
+use std::io::{Read, Take};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::sync::mpsc;
@@ -86,10 +88,15 @@ pub(super) fn with_freshness(
     response
 }
 
+/// Number of bytes that are read from a file at a time.
+const PIECE_BYTES: u64 = 64 << 10;
+
 /// The body of a response.
 pub(super) enum ResponseBody {
     /// One document, which is emptied once sent.
     Whole(Bytes),
+    /// The rest of a document in a memory file, whose reads never block.
+    File(Take<File>),
     /// A stream of lines.
     Lines(mpsc::Receiver<Bytes>),
 }
@@ -105,6 +112,12 @@ impl Body for ResponseBody {
         let next = match &mut *self {
             Self::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
             Self::Whole(bytes) => Poll::Ready(Some(std::mem::take(bytes))),
+            Self::File(file) => {
+                let mut piece = Vec::new();
+                // After an error, the client notices that the body is too short.
+                let read = file.take(PIECE_BYTES).read_to_end(&mut piece);
+                Poll::Ready(read.is_ok_and(|count| count > 0).then(|| piece.into()))
+            }
             Self::Lines(lines) => lines.poll_recv(context),
         };
         next.map(|next| next.map(|bytes| Ok(Frame::data(bytes))))
@@ -117,6 +130,7 @@ impl Body for ResponseBody {
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
+            Self::File(file) => SizeHint::with_exact(file.limit()),
             Self::Lines(_) => SizeHint::default(),
         }
     }

@@ -1,7 +1,8 @@
 //! Exports the configuration, and plans the application of a configuration file. Both work on a
 //! snapshot of the node, off the node's thread.
 
-use crate::base::client::Ask;
+use super::planner::Job;
+use crate::base::client::{Ask, Reply};
 use crate::base::disclosure::Reader;
 use crate::base::{Context, clock};
 use crate::membership::networks;
@@ -27,24 +28,22 @@ pub(crate) fn export_config(cx: &Context, ask: Ask) {
 }
 
 pub(crate) fn plan_config(cx: &Context, ask: Ask) {
-    let (node, me, now) = (cx.node.take_snapshot(), cx.me, clock());
-    reply_from_thread(ask, move |ask| {
+    let (node, me, now, program) = (cx.node.take_snapshot(), cx.me, clock(), cx.program.clone());
+    let plan = move |ask: &Ask| {
         let PlanConfig { file, name } = ask.read()?;
-        let (outlook, stale) = planning_state(&node, now);
-        let plan =
-            Configuration::read_for(&file, node.replica().database()).and_then(|mut file| {
-                let networks = addresses::prefixes(&networks::documents(&node, me));
-                let resolved = file.complete_addresses(node.replica().database(), networks)?;
-                let mut plan = outlook.plan_file(&file)?;
-                plan.plan.remarks.extend(resolved);
-                Ok(plan)
-            });
-        let mut plan = plan.map_err(|errors| errors.problem(&name))?;
-        let missing = omissions::remarks(&file, node.replica().database());
-        plan.plan.remarks.extend(missing);
-        plan.plan.remarks.extend(stale);
-        Ok(plan)
-    });
+        let networks = networks::documents(&node, me).into_iter();
+        let job = Job {
+            file,
+            name,
+            database: node.replica().database().clone(),
+            seen: node.facts(now.at),
+            clock: now.clock,
+            networks: networks.map(|network| network.prefix).collect(),
+            warning: staleness_warning(&node, now),
+        };
+        job.run_in(&program, || ask.reply.is_wanted())
+    };
+    work_on_thread(ask, plan, Reply::answer_with_file);
 }
 
 pub(crate) fn resolve_address(cx: &Context, ask: Ask) {
@@ -60,10 +59,14 @@ pub(crate) fn resolve_address(cx: &Context, ask: Ask) {
 
 /// Returns the state on which this node bases its plans, and a warning if that state may be stale.
 pub(crate) fn planning_state(node: &Node, now: Now) -> (PlanningState<'_>, Option<String>) {
+    let outlook = PlanningState::new(node.replica().database(), node.facts(now.at), now.clock);
+    (outlook, staleness_warning(node, now))
+}
+
+fn staleness_warning(node: &Node, now: Now) -> Option<String> {
     let is_alone = matches!(node.role(now.at), Role::Orphan | Role::Seeking);
     let stale = "this node has no contact with an owner of the quorum disk, so its copy of the configuration may be out of date";
-    let outlook = PlanningState::new(node.replica().database(), node.facts(now.at), now.clock);
-    (outlook, is_alone.then(|| stale.to_owned()))
+    is_alone.then(|| stale.to_owned())
 }
 
 /// Replies from another thread, which also parses the request's body. Only operators' requests get
@@ -72,11 +75,21 @@ pub(crate) fn reply_from_thread<T: Serialize + Send + 'static>(
     ask: Ask,
     find: impl FnOnce(&Ask) -> Result<T, Problem> + Send + 'static,
 ) {
-    let answer = |(found, ask): (Result<T, Problem>, Ask)| match found {
-        Ok(found) => ask.reply.answer_in_background(move || found),
+    work_on_thread(ask, find, |reply, found| {
+        reply.answer_in_background(move || found);
+    });
+}
+
+fn work_on_thread<T: 'static>(
+    ask: Ask,
+    find: impl FnOnce(&Ask) -> Result<T, Problem> + Send + 'static,
+    answer: fn(Reply, T),
+) {
+    let deliver = move |(found, ask): (Result<T, Problem>, Ask)| match found {
+        Ok(found) => answer(ask.reply, found),
         Err(problem) => ask.reply.fail(problem),
     };
     // If the thread cannot be spawned, the request is dropped. The client then gets an error
     // instead of a reply.
-    let _begun = crate::base::readers::spawn(move || (find(&ask), ask), answer);
+    let _begun = crate::base::readers::spawn(move || (find(&ask), ask), deliver);
 }

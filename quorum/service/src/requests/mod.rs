@@ -11,6 +11,7 @@ pub(crate) mod dry_run;
 pub(crate) mod joiners;
 pub(crate) mod late;
 pub(crate) mod pending;
+pub(crate) mod planner;
 pub(crate) mod read_consistency;
 pub(crate) mod reads;
 pub(crate) mod watches;

@@ -226,7 +226,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
     let to = inputs.clone();
     let monitors = Monitors::start(
         &probes,
-        program,
+        program.clone(),
         &places.monitor(),
         context,
         &times,
@@ -303,6 +303,7 @@ pub(super) fn open(places: &Places, program: PathBuf) -> Result<Service, ServeEr
             times,
             started: clock.at,
             places: places.clone(),
+            program,
             random: Vec::new(),
         },
         inbox,

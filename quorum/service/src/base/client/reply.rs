@@ -6,6 +6,8 @@ use quorum_api::admin::Problem;
 use quorum_core::ids::Position;
 use serde::Serialize;
 use std::fmt;
+use std::fs::File;
+use std::io::Take;
 use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 use tokio::sync::{mpsc, oneshot};
@@ -19,6 +21,8 @@ pub(crate) enum ReplyWork {
     Document(DocumentBuilder),
     /// Builds one document of this media type. The work could delay other requests.
     Expensive(&'static str, DocumentBuilder),
+    /// A document in a memory file, with its length as the limit.
+    File(Take<File>),
     /// Writes any number of lines.
     Stream(Box<dyn FnOnce(LineWriter) + Send>),
     /// The request failed.
@@ -92,6 +96,11 @@ impl Reply {
         encode: impl FnOnce() -> serde_json::Result<Vec<u8>> + Send + 'static,
     ) {
         self.send(ReplyWork::Expensive(JSON, Box::new(encode)));
+    }
+
+    /// Replies with the JSON in a memory file, which this process never holds as a whole.
+    pub(crate) fn answer_with_file(self, json: Take<File>) {
+        self.send(ReplyWork::File(json));
     }
 
     /// Like `answer_in_background`, for a document that is not JSON.
