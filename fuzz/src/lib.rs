@@ -1,7 +1,7 @@
 //! The fuzz harnesses. There is one for each file of [`scsi::wire`], and others cover the state
 //! image of [`scsi::logical_unit`], network input ([`scsi::iscsi`]), the schedules of
-//! [`scsi::device::schedule`], the regions of [`qlog`], the signatures on disks, and what a cluster
-//! node gets from its peers, its clients and its files.
+//! [`scsi::device::schedule`], the regions of [`qlog`], the signatures on disks, elections, and what
+//! a cluster node gets from its peers, its clients and its files.
 //!
 //! A harness feeds arbitrary bytes to a parser. The parser must not panic or return more data than
 //! it received. Every accepted value must round-trip through its encoding. The harness returns
@@ -17,9 +17,11 @@
 
 mod cluster;
 mod configuration;
+mod election;
 mod heartbeat_seal;
 mod hosted_disk;
 mod iscsi;
+mod level_migration;
 mod log_image;
 mod logical_unit;
 mod mutate;
@@ -31,13 +33,13 @@ mod signatures;
 mod update;
 mod wire;
 
-#[doc(hidden)]
-pub use SparseImage as Picture;
 pub use cluster::{cluster_copy, cluster_datagram, cluster_invitation};
 pub use configuration::{configuration_file, pacemaker_import};
+pub use election::{elect_request, election_keys};
 pub use heartbeat_seal::heartbeat_seal;
 pub use hosted_disk::hosted_disk;
 pub use iscsi::{iscsi_pdu, iscsi_target, iscsi_text};
+pub use level_migration::level_migration;
 pub use log_image::{ChecksumFixes, SparseImage, log_image};
 pub use logical_unit::logical_unit;
 pub use mutate::mutations;
@@ -69,12 +71,15 @@ targets! {
     cluster_invitation,
     configuration_file,
     disk_signatures,
+    elect_request,
+    election_keys,
     heartbeat_seal,
     hosted_disk,
     inquiry,
     iscsi_pdu,
     iscsi_target,
     iscsi_text,
+    level_migration,
     log_image,
     logical_unit,
     luns,

@@ -47,4 +47,5 @@ mod target;
 pub mod variant;
 pub mod version;
 
+pub use arbitrate::elect::protocol::echoed_id;
 pub use standalone::run;

@@ -5,6 +5,7 @@
 //! left untouched. Seeds that are text exist only as such files.
 
 mod cluster;
+mod election;
 mod emulator;
 mod iscsi;
 mod log_image;
@@ -43,6 +44,7 @@ fn seeds() -> Vec<(&'static str, Seeds)> {
         ("cluster_datagram", cluster::cluster_datagram()),
         ("cluster_invitation", cluster::cluster_invitation()),
         ("disk_signatures", signatures::disk_signatures()),
+        ("election_keys", election::election_keys()),
         ("heartbeat_seal", peers::heartbeat_seal()),
         ("hosted_disk", peers::hosted_disk()),
         ("inquiry", wire::inquiry()),

@@ -41,7 +41,8 @@ impl Views {
 }
 
 /// Returns the effects of the migration's next record, or `None` if the database needs none.
-pub(crate) fn next_record(database: &Database) -> Option<Vec<Effect>> {
+#[must_use]
+pub fn next_record(database: &Database) -> Option<Vec<Effect>> {
     let views = database.views();
     if !views.needs_migration() {
         return None;

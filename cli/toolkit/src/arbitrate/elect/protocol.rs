@@ -4,7 +4,7 @@
 use quorum_arbiter::election::{Error, ErrorKind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 /// The longest request, which has room for two values whose every byte is escaped.
 pub(super) const LINE_BYTES_MAX: usize = 1 << 20;
@@ -146,6 +146,15 @@ impl Request {
             }),
         }
     }
+}
+
+/// Parses a request for the fuzz target, and returns the `id` that its reply would have.
+///
+/// # Errors
+/// The reply would be an error, with this `id`.
+pub fn echoed_id(line: &[u8]) -> Result<Value, Value> {
+    let parsed = Request::parse(line);
+    (parsed.map(|request| json!(request.id))).map_err(|malformed| json!(malformed.id))
 }
 
 /// One line to the command of `qctl elect`. Later versions may add fields.
