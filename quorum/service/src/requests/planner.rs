@@ -12,6 +12,7 @@ use quorum_api::requests::ConfigPlan;
 use quorum_core::database::Database;
 use quorum_core::placement::{Clock, Facts};
 use quorum_host::process::children::{self, memory_file};
+use quorum_host::process::pre_exec::die_with_parent;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Seek, Take, Write};
 use std::path::Path;
@@ -54,10 +55,11 @@ impl Job {
         is_wanted: impl Fn() -> bool,
     ) -> Result<Take<File>, Problem> {
         self.spawn(program, is_wanted).unwrap_or_else(|why| {
-            let message = format!("cannot plan the file, so nothing was changed: {why}");
-            let next =
-                "check that the node has free memory, and that qctl has the service's version";
-            Err(Problem::new(Exit::CannotOpen.code(), message, next))
+            let program = program.display();
+            let message =
+                format!("nothing was changed: the planner `{program} {ROLE}` failed: {why}");
+            let next = "try again, or on another node; the service's log may have the cause";
+            Err(Problem::new(Exit::NotReady.code(), message, next))
         })
     }
 
@@ -73,6 +75,7 @@ impl Job {
         drop(self);
         let mut command = Command::new(program);
         command.arg(ROLE).stdin(input).stdout(output.try_clone()?);
+        die_with_parent(&mut command);
         let watch = || is_wanted().then_some(()).ok_or(io::ErrorKind::TimedOut);
         let status = children::watched(&mut command, WATCH_INTERVAL, watch)??;
         let length = output.metadata()?.len();
@@ -81,9 +84,7 @@ impl Job {
             return Ok(Ok(output.take(length)));
         }
         let problem = serde_json::from_reader(BufReader::new(output)).map(Err);
-        problem.map_err(|_| {
-            io::Error::other(format!("the planner {}", children::describe_exit(status)))
-        })
+        problem.map_err(|_| io::Error::other(format!("it {}", children::describe_exit(status))))
     }
 
     fn plan(self) -> Result<ConfigPlan, Problem> {
@@ -138,7 +139,7 @@ mod tests {
         let problem = job.run_in(Path::new("false"), || true).unwrap_err();
         assert_eq!(
             problem.message,
-            "cannot plan the file, so nothing was changed: the planner exited with status 1"
+            "nothing was changed: the planner `false keep-planner` failed: it exited with status 1"
         );
     }
 }
