@@ -6,11 +6,22 @@ use quorum_core::level_migration::next_record;
 /// No input has more file systems than fit into one record, and the level needs another.
 const RECORDS_MAX: usize = 2;
 
+/// The length of every fingerprint that a release has stored: SHA-256 in hexadecimal.
+const FINGERPRINT_BYTES: usize = 64;
+
 /// Fuzzes the migration of a database that is written as lines of `KEY=JSON`. It must end, change
 /// only the keys that it is meant to, and leave the same nodes and groups.
 pub fn level_migration(data: &[u8]) -> bool {
     let text = String::from_utf8_lossy(data);
     let old = Database::new().with(&Vec::from_iter(text.lines().filter_map(effect_of)));
+    let mut fingerprints = old
+        .views()
+        .nodes
+        .values()
+        .flat_map(|node| &node.fingerprint);
+    if fingerprints.any(|text| text.len() > FINGERPRINT_BYTES) {
+        return false;
+    }
     let mut new = old.clone();
     for _ in 0..RECORDS_MAX {
         new = new.with(&next_record(&new).unwrap_or_default());
