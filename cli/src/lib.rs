@@ -45,8 +45,9 @@ mod witness;
 
 use clap::CommandFactory;
 use command_line::{Cli, Command, Full};
-use qctl_toolkit::command_line::{Lazy, parse, print_error};
+use qctl_toolkit::command_line::{parse, print_error};
 use qctl_toolkit::common::exit::Failure;
+use qctl_toolkit::common::lazy::Lazy;
 use qctl_toolkit::common::output::{Colour, Output};
 use qctl_toolkit::pacemaker::expand_agent_link;
 use quorum_arbiter::process::process_name;

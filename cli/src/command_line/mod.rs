@@ -9,8 +9,8 @@ use crate::{
     access, alert, app, bench, client, cluster, config, console, demo, events, group, network,
     node, pacemaker, resource, roll, schema, secret, sim, status, witness,
 };
-use qctl_toolkit::command_line::Lazy;
 use qctl_toolkit::common::exit::{Exit, Failure};
+use qctl_toolkit::common::lazy::Lazy;
 use qctl_toolkit::common::output::Output;
 use qctl_toolkit::common::{Context, Run};
 use qctl_toolkit::log::history::{DecodeChange, DecodedChange};

@@ -3,7 +3,6 @@
 //! | file | purpose |
 //! |---|---|
 //! | [`root`] | the top-level commands |
-//! | [`lazy`] | describes only the command that was typed |
 //! | [`overview`] | the commands in `qctl --help`, grouped by task |
 //! | [`page`] | renders a command as a manual page |
 //! | [`tables`] | exit codes, privileges, equivalents of other tools' commands |
@@ -17,7 +16,6 @@
 mod completions;
 mod fish;
 mod hints;
-mod lazy;
 mod overview;
 mod page;
 mod passwords;
@@ -27,15 +25,14 @@ pub mod tables;
 mod usage;
 
 pub use completions::completion_script;
-pub use lazy::Lazy;
 pub(crate) use overview::cluster_commands;
 pub use overview::root_command;
 pub use root::Cli;
 pub use usage::without_global_options;
 
-use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
 use crate::common::output::print_clap_error;
+use crate::common::{Context, lazy};
 use crate::variant::Variant;
 use clap::{CommandFactory, FromArgMatches};
 use completions::CompletionsArgs;

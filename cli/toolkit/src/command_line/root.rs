@@ -1,7 +1,7 @@
 //! The top-level commands of `qctl`.
 
-use super::Lazy;
 use crate::common::exit::{Exit, Failure};
+use crate::common::lazy::Lazy;
 use crate::common::output::Output;
 use crate::common::{Context, Global, Run};
 use crate::variant::Variant;

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`context`] | the global options, and the context in which a command runs |
 //! | [`args`], [`named`] | argument parsers, and values that a shell can complete |
+//! | [`lazy`] | describes only the command that was typed |
 //! | [`exit`] | exit codes; maps a disk's response to a code, a message and a next step |
 //! | [`output`], [`report`] | text or JSON: results on stdout, messages on stderr |
 //! | [`table`], [`screen`], `wrap` | aligns columns, and fits text to a terminal |
@@ -19,6 +20,7 @@ pub mod clock;
 mod context;
 pub mod exit;
 pub mod interrupt;
+pub mod lazy;
 pub mod named;
 pub mod output;
 pub(crate) mod program;

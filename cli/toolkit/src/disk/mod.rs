@@ -49,9 +49,9 @@ pub(crate) mod view;
 pub(crate) mod wanted;
 pub(crate) mod watch;
 
-use crate::command_line::Lazy;
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
+use crate::common::lazy::Lazy;
 
 /// `qctl disk`.
 #[derive(clap::Args, Debug)]

@@ -39,9 +39,9 @@ pub(crate) mod view;
 
 pub(crate) use failure::READ_AGAIN_HINT;
 
-use crate::command_line::Lazy;
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
+use crate::common::lazy::Lazy;
 
 /// A function of `arbitrate` that carries out a command which contends for the disk.
 pub(crate) type Run<A> = fn(&A, &mut Context) -> Result<Exit, Failure>;

@@ -18,9 +18,9 @@ mod unregister;
 
 pub(super) use clear::{clear_command, is_certain_holder};
 
-use crate::command_line::Lazy;
 use crate::common::Context;
 use crate::common::exit::{Exit, Failure};
+use crate::common::lazy::Lazy;
 use action::{Action, Operation, Query};
 use disks::DisksArg;
 

@@ -18,7 +18,7 @@ thread_local! {
 pub struct Lazy<A>(pub Box<A>);
 
 /// Returns the parser of `build`, with only those commands that `typed` names.
-pub(super) fn only_for(typed: &[OsString], build: fn() -> Command) -> Command {
+pub(crate) fn only_for(typed: &[OsString], build: fn() -> Command) -> Command {
     TYPED.set(Some(typed.to_vec()));
     let parser = build();
     TYPED.set(None);
