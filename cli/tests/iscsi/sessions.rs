@@ -8,8 +8,11 @@ use crate::lateness::retry_if_late;
 use nix::sys::signal::Signal;
 use quorum::election::{Election, ErrorKind};
 
+/// With the times of `default`, a busy machine makes commands time out, which counts as trouble.
+const TIMES: &[&str] = &["--profile=medium"];
+
 fn start_owner(disk: &Disk, url: &str, host: u8) -> RunningProcess {
-    let mut owner = disk.arbitrate_at(url, host, "pr", &[]);
+    let mut owner = disk.arbitrate_at(url, host, "pr", TIMES);
     owner.until("owner");
     owner
 }
@@ -47,7 +50,7 @@ fn start_twice(kind: Kind, host: u8) {
             let owner = start_owner(&disk, &format!("{}{first}", disk.url), host);
             let url = format!("{}{second}", disk.url);
             assert_refused(
-                disk.arbitrate_at(&url, host, "pr", &[]),
+                disk.arbitrate_at(&url, host, "pr", TIMES),
                 "already arbitrating",
             );
             assert_undisturbed(owner);
@@ -74,7 +77,7 @@ fn a_second_start_through_another_name_of_the_portal_is_refused() {
         let owner = start_owner(&disk, &disk.url, 1);
         let alias = disk.url.replace("127.0.0.1", "localhost");
         assert_refused(
-            disk.arbitrate_at(&alias, 1, "pr", &[]),
+            disk.arbitrate_at(&alias, 1, "pr", TIMES),
             "already arbitrating",
         );
         assert_undisturbed(owner);
