@@ -4,6 +4,7 @@
 #
 # Usage: host.sh FOLDER COMMAND...     The exit status is the command's.
 # HOST_SYSTEM=FOLDER makes it a host of another system, whose root is there, such as one that `tests/labs/debian13` has made.
+# HOST_KEEPS_NETWORK=1 leaves it in the caller's network namespace, which the labs have made for it.
 # Needs root, cgroup2 (Linux 5.14), overlayfs and systemd.
 set -euo pipefail
 
@@ -67,7 +68,8 @@ trap end_the_host EXIT
 
 (
   echo "$BASHPID" >"$own/cgroup.procs"
-  exec unshare --mount --uts --ipc --pid --net --cgroup --fork --kill-child "$script" --inside "$folder"
+  [[ ${HOST_KEEPS_NETWORK:-} ]] || network=--net
+  exec unshare --mount --uts --ipc --pid ${network:-} --cgroup --fork --kill-child "$script" --inside "$folder"
 ) >"$boot" 2>&1 </dev/null &
 unshared=$!
 

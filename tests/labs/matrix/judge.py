@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from itertools import combinations, groupby
 from typing import Any, NamedTuple
 
-from polling import Attempt, Downtime, describe, is_true
+from matrix.polling import Attempt, Downtime, describe, is_true
 
 
 class Report(NamedTuple):

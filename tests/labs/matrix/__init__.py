@@ -1,0 +1,1 @@
+"""The harness for labs of whole machines. tests/labs/README.md shows how to write a row."""

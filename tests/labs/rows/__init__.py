@@ -1,0 +1,1 @@
+"""The rows of `matrix-lab`, which imports every module below this package."""
