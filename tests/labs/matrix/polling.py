@@ -30,8 +30,10 @@ class Downtime(NamedTuple):
 class Client:
     """Asks a server, whose page is its node's name, until the lab ends."""
 
-    def __init__(self, address: str, port: int, pause_s: float = PAUSE_S) -> None:
-        self.server, self.pause_s = (address, port), pause_s
+    def __init__(
+        self, address: str, port: int, pause_s: float = PAUSE_S, timeout_s: float = TIMEOUT_S
+    ) -> None:
+        self.server, self.pause_s, self.timeout_s = (address, port), pause_s, timeout_s
         self.attempts: list[Attempt] = []
         threading.Thread(target=self.poll, daemon=True).start()
 
@@ -43,7 +45,7 @@ class Client:
 
     def ask(self) -> str:
         try:
-            with socket.create_connection(self.server, TIMEOUT_S) as connection:
+            with socket.create_connection(self.server, self.timeout_s) as connection:
                 connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
                 with connection.makefile("rb") as response:
                     head, _, body = response.read(4096).partition(b"\r\n\r\n")
