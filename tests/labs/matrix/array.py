@@ -1,9 +1,11 @@
 """A disk array: a machine that runs `qctl target serve`."""
 
 import subprocess
+from pathlib import Path
 
 from matrix.cgroup import Cgroup
-from matrix.checks import until
+from matrix.checks import run, until
+from matrix.lab import lab
 
 
 class Disk:
@@ -37,3 +39,13 @@ class Disk:
         if self.process:
             self.process.kill()
             self.process.wait()
+
+
+def loop_device(image: Path, size: int) -> Path:
+    """Creates a file of that many bytes, and a device for it that vanishes with the lab."""
+    image.write_bytes(bytes(size))
+    device = Path(run("losetup", "--find", "--show", image, capture_output=True).stdout.strip())
+    lab.cleanup.enter_context(device.open("rb"))
+    # This takes effect when its last user has closed it.
+    run("losetup", "--detach", device)
+    return device

@@ -2,12 +2,15 @@
 
 import os
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
+from typing import TypeVar
 
 # In memory, private to the process, and at the same path on all machines but emulated ones.
 WORK = Path("/run/lab")
+
+Item = TypeVar("Item")
 
 
 class Lab:
@@ -28,6 +31,11 @@ class Lab:
     def rounds(self, short: int, long: int) -> int:
         """How often a row repeats its fault. ROUNDS overrides both numbers."""
         return int(os.environ.get("ROUNDS", long if self.is_long else short))
+
+    def draws(self, items: Sequence[Item]) -> Iterator[Item]:
+        """Yields all items in a random order, again and again, so that a short run misses none."""
+        while True:
+            yield from self.random.sample(items, len(items))
 
 
 lab = Lab()
