@@ -1,11 +1,7 @@
-"""The clients that judge the setups: of the lab's web server, of PostgreSQL, and of a guest."""
+"""The clients that judge the setups: of the lab's web server, and of a guest."""
 
-import itertools
 import socket
-import struct
 import threading
-import time
-from collections.abc import Iterator
 
 from app import PAGE_BYTES
 from nested import parse_report
@@ -32,69 +28,6 @@ class WebClient(Client):
             return ""
         node, number = page.decode().split()
         self.acknowledged.add(int(number))
-        return node
-
-
-class Connection:
-    """Speaks PostgreSQL's simple protocol. An error or a warning raises OSError."""
-
-    def __init__(self, address: str, timeout_s: float) -> None:
-        self.socket = socket.create_connection((address, 5432), NATIVE.connect_s)
-        self.socket.settimeout(timeout_s)
-        self.input = self.socket.makefile("rb")
-        self.exchange(b"", b"\0\3\0\0user\0postgres\0\0")
-
-    def exchange(self, kind: bytes, body: bytes) -> list[str]:
-        self.socket.sendall(kind + struct.pack("!I", len(body) + 4) + body)
-        rows = []
-        while len(head := self.input.read(5)) == 5:
-            body = self.input.read(struct.unpack("!I", head[1:])[0] - 4)
-            if head[:1] in b"EN":
-                raise OSError(body)
-            if head[:1] == b"D":
-                rows.append(body[6:].decode())
-            if head[:1] == b"Z":
-                return rows
-        raise OSError("the connection has ended")
-
-    def ask(self, sql: str) -> list[str]:
-        """Returns the first column of each row."""
-        return self.exchange(b"Q", sql.encode() + b"\0")
-
-    def close(self) -> None:
-        self.input.close()
-        self.socket.close()
-
-
-class DatabaseClient(Client):
-    """Inserts numbers, and adds those that are acknowledged to a set."""
-
-    numbers: Iterator[int] = itertools.count()
-
-    def __init__(self, address: str, acknowledged: set[int]) -> None:
-        self.acknowledged = acknowledged
-        self.connection: Connection | None = None
-        super().__init__(address, 5432)
-
-    def ask(self) -> str:
-        number = next(self.numbers)
-        try:
-            self.connection = self.connection or Connection(self.server[0], NATIVE.timeout_s)
-            # The row is larger than a packet on its way to a standby.
-            [node] = self.connection.ask(
-                f"INSERT INTO numbers VALUES ({number}, repeat('x', 1600)) "
-                "RETURNING current_setting('lab.node')"
-            )
-        except OSError as error:
-            if self.connection:
-                self.connection.close()
-            self.connection = None
-            if isinstance(error, TimeoutError):
-                return ""
-            # Each refused connection costs the server a process.
-            time.sleep(0.1)
-            return ""
-        self.acknowledged.add(number)
         return node
 
 

@@ -11,7 +11,8 @@ from subprocess import DEVNULL
 
 import judge
 from cell_cluster import ContainerCluster
-from clients import Connection, DatabaseClient, WebClient
+from clients import WebClient
+from matrix.postgresql import Connection, DatabaseClient
 from lab import WORK, expect, run
 from machine import Machine
 from node import Node
