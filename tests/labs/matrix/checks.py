@@ -4,7 +4,8 @@ import os
 import re
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -65,6 +66,15 @@ def stays(what: str, look: Callable[[], object], seconds: float, pause: float = 
     while time.monotonic() < end:
         expect(look(), f"not for {seconds} s: {what}")
         time.sleep(pause)
+
+
+@contextmanager
+def together(*contexts: AbstractContextManager[object]) -> Iterator[None]:
+    """Makes one fault, or one check, of several."""
+    with ExitStack() as stack:
+        for context in contexts:
+            stack.enter_context(context)
+        yield
 
 
 def run(*command: str | Path, **options: Any) -> subprocess.CompletedProcess[str]:

@@ -128,13 +128,13 @@ class Machine(ABC):
         return network.changed({self.port(one): ("nomaster", f"master {one}") for one in chosen})
 
     @contextmanager
-    def unheard_by(self, *others: "Machine") -> Iterator[None]:
+    def unheard_by(self, *others: "Machine", only_on: str = "") -> Iterator[None]:
         """Loses what this machine sends to the others. What they send still arrives."""
         # A route would report an error to the sender, but a wrong neighbour does not.
         neighbours = [
             f"{other.address_on(name)} dev {self.interface(name)}"
             for other in others
-            for name in self.networks
+            for name in ([only_on] if only_on else self.networks)
             if name in other.networks and name != "admin"
         ]
         lines = (f"neighbour replace {one} lladdr {network.UNUSED_MAC}\n" for one in neighbours)
