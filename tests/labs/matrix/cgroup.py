@@ -16,7 +16,7 @@ from subprocess import DEVNULL, PIPE
 
 from matrix.api import Client
 from matrix.checks import expect, run, until
-from matrix.lab import lab
+from matrix.lab import WORK, lab
 from matrix.machine import Machine
 
 CGROUP2 = run("findmnt", "-nf", "-t", "cgroup2", "-o", "TARGET", stdout=PIPE).stdout.strip()
@@ -79,6 +79,16 @@ class Cgroup(Machine):
         link.parent.mkdir(exist_ok=True)
         link.unlink(missing_ok=True)
         link.symlink_to(program)
+
+    def use_usual_paths(self) -> None:
+        """From its next boot, the machine has its own /run and /var/lib, and qctl uses those."""
+        del self.environment["QCTL_HOST_FILES"]
+        self.socket = self.files / "run/qctl/qctl.sock"
+        self.api = Client(str(self.socket))
+        self.on_boot += f"""
+            mkdir -p {self.files}/lib {self.files}{WORK}; mount --rbind {WORK} {self.files}{WORK}
+            mount --bind {self.files}/lib /var/lib; mount --rbind {self.files}/run /run
+        """
 
     def in_cgroup(self, *words: str) -> list[str]:
         return ["sh", "-c", f'echo $$ >{self.cgroup}/cgroup.procs && exec "$@"', "-", *words]
