@@ -47,6 +47,7 @@ class Setup(Generic[Scene]):
     packages: Sequence[str]
     prepare: Callable[[], object]
     is_heavy: bool
+    after: Callable[[Any], object] = lambda scene: None
 
     def row(
         self,
@@ -80,14 +81,16 @@ def setup(
     packages: Sequence[str] = (),
     prepare: Callable[[], object] = lambda: None,
     heavy: bool = False,
+    after: Callable[[Any], object] = lambda scene: None,
     **variants: Variants,
 ) -> Callable[[Callable[..., Scene]], Setup[Scene]]:
     """Makes a function a setup, which gets one value of each variant and builds machines.
 
     Debian's `packages` are installed and `prepare` is called beforehand, while downloads are
-    possible. A `heavy` setup needs the processors for itself.
+    possible. A `heavy` setup needs the processors for itself. `after` gets the setup's result at
+    the end of each row, and makes the checks that they all share.
     """
-    return lambda make: Setup(name_of(make), make, variants, packages, prepare, heavy)
+    return lambda make: Setup(name_of(make), make, variants, packages, prepare, heavy, after)
 
 
 def all_rows() -> list[Row]:

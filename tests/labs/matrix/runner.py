@@ -44,6 +44,7 @@ def play_here(series: list[Row], results: Path) -> None:
             try:
                 scene = row.setup.make(**row.variant) if row is series[0] else scene
                 row.play(scene)
+                row.setup.after(scene)
             except Exception:
                 verdict = "FAILED"
                 traceback.print_exc()
