@@ -71,6 +71,10 @@ class Systemd(Namespace):
             systemctl daemon-reload
         """)
 
+    def has_halted(self) -> bool:
+        """Whether a shutdown or reboot is complete. The machine then needs `power_off`."""
+        return not Path(f"/proc/{self.first}").exists()
+
     def power_off(self) -> None:
         super().power_off()
         self.first = 0
