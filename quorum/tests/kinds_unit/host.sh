@@ -32,7 +32,7 @@ become_the_host() { # folder
   ln --symbolic pts/ptmx "$root/dev/ptmx"
 
   mkdir --parents "$root/$1"
-  mount --bind "$1" "$root/$1"
+  mount --rbind "$1" "$root/$1"
 
   # The settings of the kernel are this machine's: they can be read.
   mount --bind "$root/proc/sys" "$root/proc/sys"
