@@ -19,7 +19,10 @@ class Client:
         self.address = address
 
     def request(self, path: str, body: object = None) -> dict[str, Any]:
-        """Returns the response, which is empty if the request failed. A body makes it a POST."""
+        """Returns the response, which is empty if the request failed. A body makes it a POST.
+
+        A response that is a list comes under the key "items".
+        """
         family = socket.AF_UNIX if isinstance(self.address, str) else socket.AF_INET
         connection = http.client.HTTPConnection("qctl")
         connection.sock = socket.socket(family)
@@ -31,7 +34,8 @@ class Client:
             else:
                 connection.request("POST", f"/v1{path}", json.dumps(body))
             response = connection.getresponse()
-            return dict(json.load(response)) if response.status == 200 else {}
+            found = json.load(response) if response.status == 200 else {}
+            return {"items": found} if isinstance(found, list) else dict(found)
         except (OSError, http.client.HTTPException):
             return {}
         finally:
