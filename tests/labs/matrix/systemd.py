@@ -87,7 +87,8 @@ class Systemd(Namespace):
         return int(self.sh("systemctl show --value --property MainPID qctl"))
 
     def logs(self) -> str:
-        return self.sh("journalctl --no-pager --lines 400")
+        # The journal began under the machine ID that `boot` has replaced.
+        return self.sh("journalctl --merge --no-pager --lines 400")
 
 
 def is_systemd(name: Path) -> bool:
