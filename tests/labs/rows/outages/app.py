@@ -1,5 +1,5 @@
 #!/usr/bin/python3 -S
-"""The application of the setups: a web server whose page begins with its node's name.
+"""The lab's application: a web server whose page begins with its node's name.
 
 With a journal, it appends a line to that for each request and after each idle TICK_S, and the
 page has the line's number. It answers 500 while a file named like it with `.sick` exists.

@@ -1,12 +1,13 @@
-"""The clients that judge the setups: of the lab's web server, and of a guest."""
+"""The clients that judge the applications: of the lab's web server, and of a guest."""
 
 import socket
 import threading
 
-from app import PAGE_BYTES
-from nested import parse_report
-from pace import NATIVE, Pace
-from polling import Client
+from matrix.polling import Client
+from matrix.qemu.nested import parse_report
+
+from rows.outages.app import PAGE_BYTES
+from rows.outages.pace import NATIVE, Pace
 
 
 class WebClient(Client):

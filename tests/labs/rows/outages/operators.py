@@ -4,9 +4,11 @@ import random
 import threading
 import time
 import tomllib
+from collections.abc import Sequence
 
-from lab import expect, say, until
-from node import Node
+from matrix.checks import expect, say, until
+from matrix.lab import lab
+from matrix.machine import Machine
 
 INVALID_ARGUMENTS, REFUSED = 1, 107
 LONGEST_FAULT_S = 900
@@ -17,12 +19,13 @@ ONE_FILE_AT_A_TIME = threading.Lock()
 class Operator:
     """Stops and starts one group, moves it, or changes it with `config apply`."""
 
-    def __init__(self, node: Node, group: str, targets: list[Node], seed: str) -> None:
+    def __init__(self, node: Machine, group: str, targets: Sequence[Machine]) -> None:
         self.node, self.group, self.targets = node, group, targets
-        self.random = random.Random(seed)
+        # Each operator has a thread, and the order of their draws must not matter.
+        self.random = random.Random(lab.random.random())
         # The value of `moves_max` that the cluster has acknowledged.
         self.acknowledged: int | None = None
-        self.target: Node | None = None
+        self.target: Machine | None = None
         self.has_interrupted = False
 
     def act(self) -> None:
@@ -60,6 +63,6 @@ class Operator:
     def lost_change(self) -> str | None:
         if self.acknowledged is None:
             return None
-        group = tomllib.loads(self.node.sh("qctl config export"))["groups"][self.group]
+        group = tomllib.loads(self.node.qctl("config export"))["groups"][self.group]
         is_kept = group.get("moves_max") == self.acknowledged
         return None if is_kept else "the operator's acknowledged `config apply` is lost"

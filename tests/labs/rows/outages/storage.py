@@ -1,17 +1,20 @@
-"""The setups that need a kernel of their own. Their commands come from the manual."""
+"""The applications that need a kernel of their own. Their commands come from the manual."""
 
 from abc import abstractmethod
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
-import judge
-import nested
-from clients import GuestClient, WebClient
-from emulated import Emulated
-from emulated_cluster import GUEST_PORT, EmulatedCluster
-from lab import say
-from node import Node
-from pace import EMULATED
-from setups import HERE, Setup, manual
+from matrix import judge
+from matrix.checks import say
+from matrix.cluster import Cluster
+from matrix.manual import manual
+from matrix.qemu import nested
+from matrix.qemu.machine import Qemu
+
+from rows.outages.applications import SERVER, Application, install, place_of
+from rows.outages.clients import GuestClient, WebClient
+from rows.outages.machine import Emulated, Node
+from rows.outages.pace import EMULATED
 
 MKFS = "/sbin/mkfs.ext4 -q -E nodiscard"
 WAIT = "--wait 3m"
@@ -19,11 +22,11 @@ WAIT = "--wait 3m"
 LOST_DISK_S = 15 + 30
 
 
-class StorageSetup(Setup):
+class OnStorage(Application):
     extra_s = {"all-paths": LOST_DISK_S}
 
-    def __init__(self, cluster: EmulatedCluster) -> None:
-        self.cluster = cluster
+    def __init__(self, cluster: Cluster[Emulated], array: Qemu) -> None:
+        self.cluster, self.array = cluster, array
 
     def create(self, node: Node) -> None:
         self.create_group(node)
@@ -34,7 +37,7 @@ class StorageSetup(Setup):
     def create_group(self, node: Node) -> None: ...
 
 
-class Journaling(StorageSetup):
+class Journaling(OnStorage):
     """The lab's web server, which syncs a line to a journal before each answer."""
 
     address: str
@@ -45,17 +48,16 @@ class Journaling(StorageSetup):
     def journal(self) -> str:
         return f"{self.mount}/journal"
 
-    def install_app(self, machine: Emulated, program: str, journal: str) -> None:
-        machine.sh(f"cat >{program}; chmod 755 {program}", (HERE / "app.py").read_text())
-        settings = f"PORT={self.port}\nJOURNAL={journal}\nTICK_S=5\n"
-        machine.sh(f"cat >/etc/{self.group}.env; sync -f /", settings)
+    def install_app(self, machine: Qemu, program: str, journal: str) -> None:
+        machine.write(f"/etc/{self.group}.env", f"PORT={self.port}\nJOURNAL={journal}\nTICK_S=5\n")
+        install(machine, program, SERVER.read_text())
 
     def check_data(self) -> dict[str, str | None]:
         acknowledged = set().union(*(client.acknowledged for client in self.clients))
         return judge.true_journal(acknowledged, self.read_journal())
 
     def read_journal(self) -> str:
-        return self.cluster.node_of(self.group).sh(f"cat {self.journal}")
+        return place_of(self.cluster, self.group).sh(f"cat {self.journal}")
 
 
 class Served(Journaling):
@@ -81,31 +83,31 @@ class Served(Journaling):
 class Lun(Served):
     title, group, process, program = "LUN", "lun", "lun", "/usr/local/bin/lun"
     address, port, mount = "10.0.0.53", 8001, "/srv/lun"
+    CREATE = manual("resources/types.md", "qctl group create files")
 
     def create_group(self, node: Node) -> None:
-        command = manual("resources/types.md", "qctl group create files")
-        command = command.replace("/dev/disk/by-id/wwn-0x6001...", "/dev/mapper/lun1")
+        command = self.CREATE.replace("/dev/disk/by-id/wwn-0x6001...", "/dev/mapper/lun1")
         self.create_with_app(node, command.replace("files", "lun").replace(".51/", ".53/"))
 
 
 class Lvm(Served):
     title, group, process, program = "LVM", "web", "web", "/usr/local/bin/web"
     address, port, mount = "10.0.0.50", 8002, "/srv/web"
+    CREATE = manual("resources/data-disks.md", "qctl group create web")
 
     def create_group(self, node: Node) -> None:
         node.sh(f"vgcreate vg /dev/mapper/lun2; lvcreate -n web -L 32M vg; {MKFS} /dev/vg/web")
-        command = manual("resources/data-disks.md", "qctl group create web")
-        self.create_with_app(node, command.removesuffix("--service nginx"))
+        self.create_with_app(node, self.CREATE.removesuffix("--service nginx"))
 
 
 class Mirror(Served):
     title, group, process, program = "mirror", "db", "db", "/usr/local/bin/db"
     address, port, mount = "10.0.0.52", 8003, "/srv/db"
     extra_s = {}
+    CREATE = manual("resources/replication.md", "qctl group create db --mirror /dev")
 
     def create_group(self, node: Node) -> None:
-        command = manual("resources/replication.md", "qctl group create db --mirror /dev")
-        self.create_with_app(node, command.replace("--service postgresql@15-main", ""))
+        self.create_with_app(node, self.CREATE.replace("--service postgresql@15-main", ""))
 
 
 class Nfs(Journaling):
@@ -117,6 +119,9 @@ class Nfs(Journaling):
     reconnect_s = 60
     spared_by = {"erring"}
     clerks = 1
+    CREATE = manual("resources/nfs.md", "qctl group create files")
+    # The mount of busybox calls no helpers.
+    MOUNT = manual("resources/nfs.md", "mount -t nfs").replace("mount -t nfs", "mount.nfs")
 
     def check_data(self) -> dict[str, str | None]:
         """An error on the mount ends the clerk, so the journal shows another one."""
@@ -137,21 +142,18 @@ class Nfs(Journaling):
         return f"{self.export}/journal"
 
     def create_group(self, node: Node) -> None:
-        page, array = "resources/nfs.md", self.cluster.array
-        command = manual(page, "qctl group create files")
         node.sh(f"{MKFS} /dev/mapper/lun3")
-        node.sh(f"{command.replace('/dev/vg/files', '/dev/mapper/lun3')} {WAIT}")
-        self.cluster.node_of(self.group).sh(f"chown nobody {self.export}; sync -f {self.export}")
-        # The mount of busybox calls no helpers.
-        array.sh(manual(page, "mount -t nfs").replace("mount -t nfs", "mount.nfs"))
-        self.install_app(array, "/usr/local/bin/clerk", "/mnt/journal")
+        node.sh(f"{self.CREATE.replace('/dev/vg/files', '/dev/mapper/lun3')} {WAIT}")
+        place_of(self.cluster, self.group).sh(f"chown nobody {self.export}; sync -f {self.export}")
+        self.array.sh(self.MOUNT)
+        self.install_app(self.array, "/usr/local/bin/clerk", "/mnt/journal")
         start = f"QCTL_NODE=client env $(cat /etc/{self.group}.env) /usr/local/bin/clerk"
-        array.sh(f"while :; do {start} || sleep 3; done >/dev/console 2>&1 &")
-        self.client = client = WebClient(array.admin_address, self.port, EMULATED)
+        self.array.spawn(f"while :; do {start} || sleep 3; done")
+        self.client = client = WebClient(self.array.admin_address, self.port, EMULATED)
         self.clients = [client]
 
 
-class Guest(StorageSetup):
+class Guest(OnStorage):
     """A virtual machine on a LUN. The nodes have no ssh, so it moves by a shutdown and a boot."""
 
     title = group = "guest"
@@ -160,6 +162,7 @@ class Guest(StorageSetup):
     # Its BIOS is emulated twice.
     unseen_s = 10
     spared_by = {"erring", "full-data", "read-only-data"}
+    CREATE = manual("resources/virtual-machines.md", "qctl group create web --vm")
 
     def create_group(self, node: Node) -> None:
         self.client = self.listener = GuestClient(EMULATED)
@@ -168,14 +171,13 @@ class Guest(StorageSetup):
         with ThreadPoolExecutor() as pool:
             list(pool.map(lambda each: each.sh(examine), self.cluster.nodes))
         for each in self.cluster.nodes:
-            each.listeners.append(self.listener.hear)
+            each.listeners.append(partial(self.listener.hear, each.name))
             # A host this small keeps all its memory for itself by default.
             node.sh(f"qctl node set {each.name} memory=64MiB")
         source = f"type='block'><source dev='{self.disk}'/>"
-        node.sh("cat >/web.xml", nested.DEFINITION.format(source=source, port=GUEST_PORT))
+        node.write("/web.xml", nested.DEFINITION.format(source=source))
         node.sh(f"dd if=/web.img of={self.disk} bs=1M oflag=direct")
-        command = manual("resources/virtual-machines.md", "qctl group create web --vm")
-        command = command.replace("create web", "create guest").removesuffix("--prefer a,b")
+        command = self.CREATE.replace("create web", "create guest").removesuffix("--prefer a,b")
         node.sh(f"{command} live=no stop_s=1 {WAIT}")
 
     def check_data(self) -> dict[str, str | None]:

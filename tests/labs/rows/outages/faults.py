@@ -6,19 +6,20 @@ from contextlib import AbstractContextManager, contextmanager
 from functools import partial
 from typing import NamedTuple
 
-from cell_cluster import FABRICS, QUORUMS, AnyCluster
-from lab import until
-from machines import ip
-from node import Node
-from setups import Mail, Setup
-from storage_setups import Guest
+from matrix.checks import until
+from matrix.cluster import FABRICS, Cluster
+from matrix.network import UNUSED_MAC, changed, ip
 
-UNUSED_MAC = "02:00:00:00:00:ff"
+from rows.outages.applications import Application, Mail, place_of
+from rows.outages.machine import Node
+from rows.outages.storage import Guest
+
+QUORUMS = "multipath", "three-disks", "witness"
 
 
 class Scene(NamedTuple):
-    cluster: AnyCluster
-    setups: list[Setup]
+    cluster: Cluster[Node]
+    apps: list[Application]
     victim: Node
 
 
@@ -28,83 +29,47 @@ def power_loss(scene: Scene) -> Iterator[None]:
     yield
 
 
-@contextmanager
-def stun(scene: Scene) -> Iterator[None]:
-    scene.victim.freeze(True)
-    yield
-    if scene.victim.is_on:
-        scene.victim.freeze(False)
-
-
-@contextmanager
-def partition(scene: Scene) -> Iterator[None]:
-    """The node reaches its clients and the array, but no other node and no witness."""
-    others = [one for one in scene.cluster.machines if one is not scene.victim]
-    # The victim loses all at once. One link after the other would be two faults.
-    cuts = {scene.victim: others} | {one: [scene.victim] for one in others}
-
-    def change(line: str) -> None:
-        for source, targets in cuts.items():
-            if source.is_on:
-                lines = (f"{line.format(one.address)} {source.lan_interface}\n" for one in targets)
-                source.sh("/sbin/ip -batch -", "".join(lines))
-
-    # A route would report an error to the sender, but a wrong neighbour does not.
-    change(f"neighbour replace {{}} lladdr {UNUSED_MAC} dev")
-    yield
-    change("neighbour delete {} dev")
-
-
-@contextmanager
-def pulled(node: Node, fabrics: tuple[str, ...]) -> Iterator[None]:
-    """The cables drop all packets, and keep their carrier."""
-    ip([f"link set {node.port(fabric)} nomaster" for fabric in fabrics])
-    yield
-    if node.is_on:
-        ip([f"link set {node.port(fabric)} master {fabric}" for fabric in fabrics])
+def partition(scene: Scene) -> AbstractContextManager[None]:
+    return scene.cluster.partitioned(scene.victim)
 
 
 def one_path(scene: Scene) -> AbstractContextManager[None]:
-    return pulled(scene.victim, FABRICS[:1])
+    return scene.victim.silenced(FABRICS[0])
 
 
 def all_paths(scene: Scene) -> AbstractContextManager[None]:
-    return pulled(scene.victim, FABRICS)
+    return scene.victim.silenced(*FABRICS)
 
 
-@contextmanager
-def large_packets(scene: Scene) -> Iterator[None]:
-    ip([f"link set {scene.victim.port('lan')} mtu 1000"])
-    yield
-    if scene.victim.is_on:
-        ip([f"link set {scene.victim.port('lan')} mtu 1500"])
+def large_packets(scene: Scene) -> AbstractContextManager[None]:
+    return changed({scene.victim.port("lan"): ("mtu 1000", "mtu 1500")})
 
 
 @contextmanager
 def full_data_disks(scene: Scene) -> Iterator[None]:
     """No other node can help, so the repair comes soon, wherever a file system is by then."""
 
-    def repair(setup: Setup) -> bool:
-        node = scene.cluster.node_of(setup.group)
-        return node.attempt(f"rm {setup.mount}/filler").returncode == 0
+    def repair(app: Application) -> bool:
+        node = place_of(scene.cluster, app.group)
+        return node.succeeds(f"rm {app.mount}/filler")
 
-    for setup in scene.setups:
-        if setup.mount:
-            scene.victim.sh(f"cat /dev/zero >{setup.mount}/filler || sync -f {setup.mount}")
+    for app in scene.apps:
+        if app.mount:
+            scene.victim.sh(f"cat /dev/zero >{app.mount}/filler || sync -f {app.mount}")
     yield
-    for setup in scene.setups:
-        if setup.mount:
-            until(f"room on {setup.mount}", partial(repair, setup), pause=1)
+    for app in scene.apps:
+        if app.mount:
+            until(f"room on {app.mount}", partial(repair, app), pause=1)
 
 
 @contextmanager
 def read_only_data_disks(scene: Scene) -> Iterator[None]:
     """An error makes ext4 refuse all writes. No repair follows."""
-    for setup in scene.setups:
-        if setup.mount:
+    for app in scene.apps:
+        if app.mount:
             scene.victim.sh(f"""
-                mount -o remount,errors=remount-ro {setup.mount}
-                number=$(awk '$5 == "{setup.mount}" {{ print $3 }}' /proc/self/mountinfo)
+                mount -o remount,errors=remount-ro {app.mount}
+                number=$(awk '$5 == "{app.mount}" {{ print $3 }}' /proc/self/mountinfo)
                 device=$(readlink -f /sys/dev/block/$number)
                 echo lab >/sys/fs/ext4/${{device##*/}}/trigger_fs_error
             """)
@@ -113,7 +78,7 @@ def read_only_data_disks(scene: Scene) -> Iterator[None]:
 
 @contextmanager
 def hung_application(scene: Scene) -> Iterator[None]:
-    processes = {setup.process for setup in scene.setups}
+    processes = {app.process for app in scene.apps}
     scene.victim.signal_programs(processes, signal.SIGSTOP)
     yield
     scene.victim.signal_programs(processes, signal.SIGCONT)
@@ -122,7 +87,7 @@ def hung_application(scene: Scene) -> Iterator[None]:
 @contextmanager
 def erring_application(scene: Scene) -> Iterator[None]:
     """The web servers answer 500 on this node, also after a restart. The rest is left alone."""
-    flags = " ".join(f"/dev/shm/{setup.process}.sick" for setup in scene.setups)
+    flags = " ".join(f"/dev/shm/{app.process}.sick" for app in scene.apps)
     scene.victim.sh(f"touch {flags}")
     yield
     scene.victim.sh(f"rm {flags}")
@@ -131,12 +96,12 @@ def erring_application(scene: Scene) -> Iterator[None]:
 @contextmanager
 def missing_program(scene: Scene) -> Iterator[None]:
     """The programs can no longer be run, and their processes end."""
-    for setup in scene.setups:
-        scene.victim.sh(f"mount --bind /dev/null {setup.program}")
-    scene.victim.signal_programs({setup.process for setup in scene.setups}, signal.SIGKILL)
+    for app in scene.apps:
+        scene.victim.sh(f"mount --bind /dev/null {app.program}")
+    scene.victim.signal_programs({app.process for app in scene.apps}, signal.SIGKILL)
     yield
-    for setup in scene.setups:
-        scene.victim.sh(f"umount {setup.program}")
+    for app in scene.apps:
+        scene.victim.sh(f"umount {app.program}")
 
 
 @contextmanager
@@ -151,9 +116,9 @@ def sabotage(scene: Scene) -> Iterator[None]:
     other = scene.cluster.other(scene.victim)
     twin = f"QCTL_NODE={other.name} PORT=1 JOURNAL={Mail.journal} timeout 1 {Mail.program}"
     other.sh(f": >{Mail.journal}; {twin} || :")
-    ip([f"neighbour replace {Mail.address} lladdr {UNUSED_MAC} dev lan"])
+    ip(f"neighbour replace {Mail.address} lladdr {UNUSED_MAC} dev lan")
     yield
-    ip([f"neighbour delete {Mail.address} dev lan"])
+    ip(f"neighbour delete {Mail.address} dev lan")
     scene.cluster.nodes[-1].freeze(True)
 
 
@@ -193,7 +158,7 @@ SICK_S = 60 + 20 + START_S
 
 FAULTS = {
     "power": Fault("power loss", power_loss, LOSS_S, ALL_ROLES),
-    "stun": Fault("stun", stun, LOSS_S, ALL_ROLES),
+    "stun": Fault("stun", lambda on: on.victim.frozen(), LOSS_S, ALL_ROLES),
     "partition": Fault("partition", partition, LOSS_S, ALL_ROLES),
     "one-path": Fault(
         "one path lost", one_path, START_S, ALL_ROLES, ("multipath",), may_move_groups=False

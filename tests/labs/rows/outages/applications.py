@@ -1,36 +1,39 @@
-"""The setups that run in containers, each with its client. Their commands come from the manual."""
+"""The applications in containers, each with its client. Their commands come from the manual."""
 
 import os
-import re
-import shutil
 import threading
 import time
 from abc import ABC, abstractmethod
 from pathlib import Path
 from subprocess import DEVNULL
 
-import judge
-from cell_cluster import ContainerCluster
-from clients import WebClient
-from matrix.postgresql import Connection, DatabaseClient
-from lab import WORK, expect, run
-from machine import Machine
-from node import Node
-from polling import Client
+from matrix import judge
+from matrix.checks import run, until
+from matrix.cluster import Cluster
+from matrix.lab import WORK
+from matrix.machine import Machine
+from matrix.manual import manual
+from matrix.polling import Client
+from matrix.postgresql import NUMBERS_TABLE, Connection, DatabaseClient
 
-HERE = Path(__file__).resolve().parent
-MANUAL = HERE.parents[2] / "docs"
+from rows.outages.clients import WebClient
+from rows.outages.machine import Container, Node
 
-
-def manual(page: str, beginning: str) -> str:
-    """Returns the last command of a page that begins with these words, without its comment."""
-    lines = re.sub(r"\s*\\\n\s*", " ", (MANUAL / page).read_text()).splitlines()
-    commands = [line.split("  #")[0].strip() for line in lines if line.startswith(beginning)]
-    expect(commands, f"docs/{page} has no command that begins with: {beginning}")
-    return commands[-1]
+SERVER = Path(__file__).with_name("app.py")
 
 
-class Setup(ABC):
+def place_of(cluster: Cluster[Node], group: str) -> Node:
+    """Returns the node of a group that need not be online."""
+    name = until(f"a node for {group}", lambda: cluster.group(group).get("node"), 240, 1)
+    return cluster.named(name)
+
+
+def install(machine: Machine, program: str, text: str) -> None:
+    machine.write(program, text)
+    machine.sh(f"sync -f {program}")
+
+
+class Application(ABC):
     # Its column in the manual's table.
     title: str
     # The group that has the address, and the name of the processes that serve.
@@ -38,7 +41,7 @@ class Setup(ABC):
     process: str
     # What a node needs to run them.
     program: str
-    # What the manual adds to the time of a fault for this setup; "*" stands for every fault.
+    # What the manual adds to the time of a fault for this application; "*" stands for every fault.
     extra_s: dict[str, float] = {}
     # For how long its client may still fail when the group is online, as the manual says.
     unseen_s: float = 0
@@ -58,57 +61,58 @@ class Setup(ABC):
         return {}
 
 
-class ContainerSetup(Setup):
-    def __init__(self, cluster: ContainerCluster) -> None:
+class InContainers(Application):
+    def __init__(self, cluster: Cluster[Container]) -> None:
         self.cluster = cluster
 
     def install_app(self) -> None:
         for node in self.cluster.nodes:
-            shutil.copy(HERE / "app.py", node.inside(self.program))
-            node.sh(f"chmod 755 {self.program}; sync -f {self.program}")
+            install(node, self.program, SERVER.read_text())
 
 
-class Shop(ContainerSetup):
+class Shop(InContainers):
     """A checked service with an address."""
 
     title = "service"
     group = process = "shop"
     program = "/usr/local/bin/shop"
+    CREATE = manual("start/web-service.md", "qctl group create shop")
+    SET = manual("start/web-service.md", "qctl resource set shop.service")
 
     def create(self, node: Node) -> None:
-        page = "start/web-service.md"
         self.install_app()
         run("useradd", "--system", "shop")
         Path("/etc/shop.env").write_text("PORT=8080\n")
         Path("/srv/shop").mkdir()
-        node.sh(manual(page, "qctl group create shop"))
+        node.sh(self.CREATE)
         # A resource that is changed while it runs does not fail over in its first minute.
-        settings = manual(page, "qctl resource set shop.service")
-        node.sh(f"qctl group stop shop; {settings}; qctl group start shop")
+        node.sh(f"qctl group stop shop; {self.SET}; qctl group start shop")
         self.client = WebClient("10.0.0.50", 8080)
 
 
-class Proxy(ContainerSetup):
+class Proxy(InContainers):
     """Instances behind an address. The machines have no systemd, so a command is the service."""
 
     title = "instances"
     group, process = "www", "proxy"
     program = "/usr/local/bin/proxy"
+    CREATE = manual("operate/instances.md", "qctl group create proxy")
+    CREATE_ADDRESS = manual("operate/instances.md", "qctl group create www")
+    SET_ADDRESS = manual("operate/instances.md", "qctl group set www")
 
     def create(self, node: Node) -> None:
-        page = "operate/instances.md"
         self.install_app()
         Path("/etc/proxy.env").write_text("PORT=80\n")
         command = f"--check http://localhost/ --env-file /etc/proxy.env -- {self.program}"
-        node.sh(manual(page, "qctl group create proxy").replace("--service haproxy", command))
+        node.sh(self.CREATE.replace("--service haproxy", command))
         node.sh("qctl group stop proxy; qctl resource set proxy.service stop_s=20")
         node.sh("qctl group start proxy")
-        node.sh(manual(page, "qctl group create www"))
-        node.sh(manual(page, "qctl group set www"))
+        node.sh(self.CREATE_ADDRESS)
+        node.sh(self.SET_ADDRESS)
         self.client = WebClient("10.0.0.51", 80)
 
 
-class Database(ContainerSetup):
+class Database(InContainers):
     """PostgreSQL with standbys. Further clients try to write to each node's own address."""
 
     title = "PostgreSQL"
@@ -118,12 +122,12 @@ class Database(ContainerSetup):
     # The interval and the timeout of its thorough check, and the default time to stop.
     extra_s = {"hung": 60 + 60 + 180 - 80}
     spared_by = {"erring"}
+    ADMIT = manual("start/without-a-san.md", "echo 'host all").replace("scram-sha-256", "trust")
+    CREATE = manual("start/without-a-san.md", "qctl group create db --postgresql")
 
     def create(self, node: Node) -> None:
-        page = "start/without-a-san.md"
         node.sh("pg_createcluster 15 main -- --no-sync --wal-segsize=1")
-        admit = manual(page, "echo 'host all").replace("scram-sha-256", "trust")
-        node.sh(f"{admit}; pg_conftool 15 main set ssl off")
+        node.sh(f"{self.ADMIT}; pg_conftool 15 main set ssl off")
         node.sh("pg_conftool 15 main set shared_buffers 8MB")
         [source] = (one.inside("/etc/postgresql/15") for one in self.cluster.nodes if one is node)
         for other in self.cluster.nodes:
@@ -135,8 +139,8 @@ class Database(ContainerSetup):
                 mkdir -p /var/lib/postgresql/15; chown -R postgres: /var/lib/postgresql
                 sync -f /var/lib/postgresql
             """)
-        node.sh(manual(page, "qctl group create db --postgresql"))
-        self.ask("CREATE TABLE numbers (n bigint, filler text)")
+        node.sh(self.CREATE)
+        self.ask(NUMBERS_TABLE)
         self.acknowledged: set[int] = set()
         self.client = DatabaseClient(self.address, self.acknowledged)
         for each in self.cluster.nodes:
@@ -152,7 +156,7 @@ class Database(ContainerSetup):
         return {"writes": judge.no_lost_write(acknowledged, stored)}
 
 
-class Mail(ContainerSetup):
+class Mail(InContainers):
     """A service on unfenced storage, with a power device for each node."""
 
     title = "unfenced"
@@ -161,6 +165,7 @@ class Mail(ContainerSetup):
     extra_s = {"*": 5}
     address = "10.0.0.53"
     journal = Path("/srv/nfs/mail/journal")
+    SET = manual("operate/fencing.md", "qctl group set mail unfenced_storage")
     AGENT = f"""#!/bin/sh
         while IFS== read -r name value; do
             case $name in action) action=$value ;; plug) plug={WORK}/plug-$value ;; esac
@@ -174,20 +179,19 @@ class Mail(ContainerSetup):
         esac
     """
 
-    def __init__(self, cluster: ContainerCluster) -> None:
-        """Mounts the storage, which the machines inherit when they boot."""
-        super().__init__(cluster)
+    @classmethod
+    def mount_storage(cls) -> None:
+        """The machines inherit the mount when they boot."""
         run("mkfs.ext4", "-q", f"{WORK}/mail", "32M", stdout=DEVNULL)
-        run("mount", "--mkdir", "-o", "loop", f"{WORK}/mail", self.journal.parent)
-        self.journal.touch()
+        run("mount", "--mkdir", "-o", "loop", f"{WORK}/mail", cls.journal.parent)
+        cls.journal.touch()
 
     def create(self, node: Node) -> None:
         # An owner switches nobody off in the first five minutes after its boot.
         time.sleep(max(0, 300 - time.clock_gettime(time.CLOCK_BOOTTIME)))
         self.install_app()
         for each in self.cluster.nodes:
-            each.inside("/usr/local/bin/fence_lab").write_text(self.AGENT)
-            each.sh("chmod 755 /usr/local/bin/fence_lab; sync -f /usr/local/bin")
+            install(each, "/usr/local/bin/fence_lab", self.AGENT)
         for each in self.cluster.nodes:
             node.sh(f"qctl node power add {each.name} fence_lab plug={each.name} --trust")
             threading.Thread(target=self.switch, args=[each], daemon=True).start()
@@ -197,12 +201,12 @@ class Mail(ContainerSetup):
                 --env-file /etc/mail.env -- {self.program}
             qctl group stop mail
             qctl resource set mail.service stop_s=20
-            {manual("operate/fencing.md", "qctl group set mail unfenced_storage")}
+            {self.SET}
             qctl group start mail
         """)
         self.web_client = self.client = WebClient(self.address, 8025)
 
-    def switch(self, node: Machine) -> None:
+    def switch(self, node: Container) -> None:
         """Acts as the node's outlet. It ignores "on": the node boots when its fault is repaired."""
         request, state = (Path(f"{WORK}/plug-{node.name}.{end}") for end in ("off", "is-off"))
         while True:
@@ -210,7 +214,7 @@ class Mail(ContainerSetup):
                 node.power_off()
                 state.touch()
                 os.remove(request)
-            elif node.init:
+            elif node.is_on:
                 state.unlink(missing_ok=True)
             time.sleep(0.05)
 
