@@ -64,6 +64,7 @@ class Systemd(Namespace):
         for unit in self.units:
             shutil.copy(unit, self.inside("/etc/systemd/system"))
         self.sh(f"""
+            echo {self.name} >/etc/hostname; hostname {self.name}
             for path in {" ".join(self.kept)}; do
                 mkdir -p $path {self.files}$path; mount --bind {self.files}$path $path
             done
