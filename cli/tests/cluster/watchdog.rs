@@ -1,5 +1,5 @@
 //! The watchdog keeper, with an emulated device: a file with the time at which it would reset the
-//! host. `tests/labs/watchdog-unit-lab` runs the keeper under systemd.
+//! host. `tests/labs/rows/watchdog/unit.py` runs the keeper under systemd.
 
 use crate::fixtures::watchdog::{
     listed, now, single_node, start_protected_group, wait_for_pet_after,

@@ -1,4 +1,4 @@
-//! `node power` and `node fence`, with an agent that switches a file. `tests/labs/power-lab` uses
+//! `node power` and `node fence`, with an agent that switches a file. `tests/labs/rows/power` uses
 //! real agents.
 
 use crate::fixtures::power_fencing::{add, cluster, cluster_without_b, device, set_password};

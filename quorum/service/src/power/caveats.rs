@@ -3,7 +3,7 @@
 use quorum_core::power::{Device, Method};
 use std::collections::BTreeSet;
 
-/// The agents that `tests/labs/power-lab` runs.
+/// The agents that `tests/labs/rows/power` runs.
 const TESTED: [&str; 2] = ["fence_ipmilan", "fence_redfish"];
 
 /// The agents that pass credentials as arguments to `ipmitool` or the SNMP tools, besides

@@ -1,0 +1,1 @@
+"""Power fencing with the unchanged fence_ipmilan and fence_redfish."""

@@ -1,0 +1,1 @@
+"""Watchdogs, and the gates in front of storage that cannot be fenced."""
