@@ -69,9 +69,9 @@ class DatabaseClient(Client):
         row_bytes: int = 1600,
     ) -> None:
         """By default, a row is larger than a packet on its way to a standby."""
-        self.acknowledged, self.timeout_s, self.row_bytes = acknowledged, timeout_s, row_bytes
+        self.acknowledged, self.row_bytes = acknowledged, row_bytes
         self.connection: Connection | None = None
-        super().__init__(address, port, pause_s)
+        super().__init__(address, port, pause_s, timeout_s)
 
     def ask(self) -> str:
         number, (address, port) = next(self.numbers), self.server
