@@ -1,0 +1,1 @@
+"""Services that systemd runs: units, timers, containers and Debian's servers."""
