@@ -1,41 +1,29 @@
-#!/usr/bin/env python3
-"""Runs a lock service in Python under `qctl elect` on three hosts, through random faults.
+"""A lock service in Python under `qctl elect` on three hosts.
 
-The faults stop or kill the program, `qctl` or the keeper, cut paths, pause or restart the disk, and
-hand the lead over. The seed decides them. Clients acquire, read and release locks meanwhile, and
-settle each write whose outcome they do not know.
-
-The lab fails if a program is elected while another one leads, stopped or not, if the terms do not
-rise, if the history of a lock is not linearizable, or if the service does not return. It needs no
-privileges.
+Clients acquire, read and release locks, and settle each write whose outcome they do not know.
 """
 
-import argparse
 import json
 import os
 import random
 import signal
 import socket
 import subprocess
-import sys
-import tempfile
 import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from itertools import count, pairwise
+from itertools import count, islice, pairwise
 from pathlib import Path
 from typing import Any
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(Path(__file__).parent / "copies"))
-sys.path.insert(0, str(Path(__file__).parent / "elect"))
-
-from lab import Failed, expect, say, until  # noqa: E402
-from lock_history import Operation, first_violation  # noqa: E402
-from lock_nodes import Journal, Node  # noqa: E402
-from relayed_target import Target, in_background  # noqa: E402
+from matrix.checks import expect, guarantee, say, until
+from matrix.lab import WORK, lab
+from matrix.rows import setup
+from rows.elections.lock_history import Operation, first_violation
+from rows.elections.lock_nodes import Journal, Node
+from rows.elections.relayed_target import Target, in_background
 
 SIGNALS = {
     "stop-program": (signal.SIGSTOP, ["program"]),
@@ -108,7 +96,7 @@ class Clients:
         elif outcome in ("value", "conflict"):
             found = left = reply["value"]
             # Nobody else may have released this client's lock.
-            expect(op != "release", f"{owner} has lost its lock: {reply}")
+            guarantee(op != "release", f"{owner} has lost its lock: {reply}")
         else:
             time.sleep(0.05)
             return False
@@ -179,14 +167,14 @@ def inject(fault: str, span: float, victim: Node, target: Target, journal: Journ
 def check_leaders(journal: Journal) -> None:
     elected = sorted(journal.of("elected"), key=lambda one: float(one["at"]))
     for one in elected:
-        expect(not one["beside"], f"two leaders: {one}")
+        guarantee(not one["beside"], f"two leaders: {one}")
     for old, new in pairwise(elected):
-        expect(new["term"] > old["term"], f"the term has not risen: {old}, {new}")
+        guarantee(new["term"] > old["term"], f"the term has not risen: {old}, {new}")
 
 
 def check_history(lock: str, history: list[Operation]) -> None:
     violation = first_violation(history)
-    expect(not violation, f"the history of lock {lock} is not linearizable at {violation}")
+    guarantee(not violation, f"the history of lock {lock} is not linearizable at {violation}")
     # The same history with one stale read shows that the check can fail.
     first, end = next(one for one in history if one.left), max(one.ended for one in history)
     stale = Operation(end + 1, end + 2, first.left, first.left, 0)
@@ -201,25 +189,30 @@ def wait_for_progress(clients: Clients, nodes: list[Node]) -> None:
         expect(set(node.exits) <= EXITS, f"node {node.number} has exited with {node.exits}")
 
 
-def play(options: argparse.Namespace, work: Path, stack: ExitStack) -> None:
-    target, journal = Target(options.qctl, work), Journal(work)
-    stack.callback(target.kill)
-    nodes, times = [], [f"--profile={options.profile}", "--health-timeout=1s"]
+@setup()
+def lock_service() -> Target:
+    target = Target(str(lab.program), WORK)
+    lab.cleanup.callback(target.kill)
+    return target
+
+
+@lock_service.row()
+def random_faults(target: Target) -> None:
+    """No program is elected beside a leader, the terms rise, and each lock stays linearizable."""
+    nodes, journal, dice = [], Journal(WORK), lab.random
     for number in (1, 2, 3):
-        nodes.append(Node(number, target, work, times))
-        stack.callback(nodes[-1].end)
-    clients, dice = Clients(journal), random.Random(options.seed)
+        nodes.append(Node(number, target, WORK, ["--profile=default", "--health-timeout=1s"]))
+        lab.cleanup.callback(nodes[-1].end)
+    clients = Clients(journal)
     for number in range(CLIENTS):
         in_background(clients.run, number, random.Random(dice.random()))
     wait_for_progress(clients, nodes)
-    # Each round has every fault once.
-    rounds = (fault for _ in count() for fault in dice.sample(FAULTS, len(FAULTS)))
-    for number, fault in zip(range(1, options.faults + 1), rounds, strict=False):
+    for number, fault in enumerate(islice(lab.draws(FAULTS), lab.rounds(3 * len(FAULTS), 200))):
         span, anybody, hits_leader = dice.choice(DURATIONS_S), dice.choice(nodes), dice.random()
         leader = until("a leader", journal.last_leader)
         victim = nodes[leader["node"] - 1] if hits_leader < 0.85 else anybody
         say(f"{number}: {fault} on node {victim.number} for {span} s, in term {leader['term']}")
-        inject(fault, span * options.stretch, victim, target, journal)
+        inject(fault, span, victim, target, journal)
         wait_for_progress(clients, nodes)
     clients.is_ending.set()
     until("the clients to finish", lambda: len(clients.finished) == CLIENTS, PATIENCE_S)
@@ -231,27 +224,4 @@ def play(options: argparse.Namespace, work: Path, stack: ExitStack) -> None:
     say(f"outcomes: {dict(clients.counts)}")
     say(f"{len(journal.of('resigned'))} resignations after a loss; exits of qctl: {dict(exits)}")
     operations, terms = sum(map(len, clients.history.values())), len(journal.of("elected"))
-    say(f"ok: {options.faults} faults, {terms} terms, {operations} linearizable operations")
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("qctl")
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--faults", type=int, default=len(FAULTS))
-    parser.add_argument("--profile", default="default")
-    parser.add_argument("--stretch", type=float, default=1, help="a factor for each fault's time")
-    options = parser.parse_args()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
-    with tempfile.TemporaryDirectory(prefix="elect-lab-") as directory:
-        try:
-            with ExitStack() as stack:
-                play(options, Path(directory), stack)
-        except Failed as failure:
-            for output in sorted(Path(directory).glob("output*")):
-                print(f"{output.name}:", *output.read_text().splitlines()[-40:], sep="\n")
-            sys.exit(f"FAILED with --seed {options.seed}: {failure}")
-
-
-if __name__ == "__main__":
-    main()
+    say(f"{terms} terms, {operations} linearizable operations")

@@ -1,42 +1,24 @@
-#!/usr/bin/env python3
-"""Runs three copies of the example `job_queue` through random kills, pauses, cut paths, hand-overs,
-power cuts and full logs, and through a rolling upgrade of its records.
-
-Each reaches two iSCSI portals through its own relays on loopback. A cut relay holds all data back,
-and delivers it when it is repaired, so old writes arrive late. The seed decides the faults.
+"""Three copies of the example `job_queue`, whose output shows every commit.
 
 Before a power cut, the relays hold all flushes back, so the followers can read writes that the cut
 then undoes.
-
-The lab fails if a job or a commit is lost or repeated, a follower sees a lost record or reports
-damage, two nodes use one fencing number, a node exits, the queue stops, or `qctl log history`
-contradicts the nodes. It needs no privileges.
 """
 
-import argparse
 import json
 import os
-import random
 import re
 import signal
 import socket
-import subprocess
-import sys
-import tempfile
 import time
-from collections import Counter
-from contextlib import ExitStack
 from datetime import datetime
-from itertools import pairwise
+from itertools import islice, pairwise
 from pathlib import Path
 from typing import NamedTuple
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(Path(__file__).parent / "copies"))
-sys.path.insert(0, str(Path(__file__).parent / "elect"))
-
-from lab import Failed, expect, say, until  # noqa: E402
-from relayed_target import TARGET, Relay, Target  # noqa: E402
+from matrix.checks import expect, guarantee, say, until
+from matrix.lab import WORK, lab
+from matrix.rows import setup
+from rows.elections.relayed_target import Host, Target
 
 FAULTS = ("kill", "pause", "cut-path", "cut-both", "hand-over", "power-cut", "fill")
 PATIENCE_S = 90
@@ -50,24 +32,17 @@ class Value(NamedTuple):
     node: int
 
 
-class Node:
-    def __init__(self, number: int, program: str, target: Target, work: Path) -> None:
-        self.number, self.relays = number, [Relay(target, portal) for portal in target.portals]
-        disk = f"iscsi://{','.join(relay.address for relay in self.relays)}/{TARGET}/0"
-        self.command = [program, disk, str(number), "1"]
-        self.environment = {
-            "QCTL_INITIATOR": f"iqn.2026-01.test:node{number}",
-            "QCTL_HOST_FILES": str(work / f"node{number}"),
-        }
-        self.output = work / f"output{number}"
-        self.stdin, self.keyboard = os.pipe()
-        self.start()
+def values(printed: str, node: int) -> list[Value]:
+    lines = re.findall(r"\n(\d+) in term (\d+):", f"\n{printed}")
+    return [Value(int(term), int(number), node) for number, term in lines]
 
-    def start(self) -> None:
-        with self.output.open("a") as output:
-            self.process = subprocess.Popen(
-                self.command, env=self.environment, stdin=self.stdin, stdout=output, stderr=output
-            )
+
+class Node(Host):
+    def __init__(self, number: int, target: Target) -> None:
+        super().__init__(number, target, WORK)
+        self.command = [str(lab.examples / "job_queue"), self.disk, str(number), "1"]
+        self.start()
+        lab.cleanup.callback(self.kill)
 
     def has_opened_disk(self) -> bool:
         files = Path(self.environment["QCTL_HOST_FILES"])
@@ -78,22 +53,22 @@ class Node:
         self.process.wait()
 
     def values(self, last_bytes: int = 0) -> list[Value]:
-        lines = re.findall(rb"\n(\d+) in term (\d+):", self.printed()[-last_bytes:])
-        return [Value(int(term), int(number), self.number) for number, term in lines]
+        # The first line may be cut.
+        return values(self.printed()[-last_bytes:].partition("\n")[2], self.number)
 
     def restart(self) -> None:
         self.kill()
         self.start()
         until("the node to contend", self.has_opened_disk, PATIENCE_S)
 
-    def printed(self) -> bytes:
-        return b"\n" + self.output.read_bytes()
+    def printed(self) -> str:
+        return "\n" + self.output.read_text()
 
 
 def newest(nodes: list[Node]) -> Value:
     for node in nodes:
-        if node.process.poll() is not None:
-            raise Failed(f"node {node.number} has exited: {node.printed()[-1000:]!r}")
+        is_alive = node.process.poll() is None
+        guarantee(is_alive, f"node {node.number} has exited: {node.printed()[-1000:]}")
     return max((one for node in nodes for one in node.values(4096)), default=Value(0, 0, 0))
 
 
@@ -103,7 +78,7 @@ def wait_for_progress(nodes: list[Node]) -> None:
 
 
 def find(pattern: str, nodes: list[Node]) -> list[tuple[str, ...]]:
-    text = "".join(node.printed().decode() for node in nodes)
+    text = "".join(node.printed() for node in nodes)
     return [match.groups() for match in re.finditer(rf"\n{pattern}(?=\n)", text)]
 
 
@@ -123,7 +98,8 @@ def order(line: str, reply: str, nodes: list[Node]) -> None:
     until(f"the reply to {line}", is_done, PATIENCE_S)
 
 
-def inject(fault: str, target: Target, nodes: list[Node], dice: random.Random) -> None:
+def inject(fault: str, target: Target, nodes: list[Node]) -> None:
+    dice = lab.random
     before, anybody, span = newest(nodes), dice.choice(nodes), dice.choice(DURATIONS_S)
     leader = nodes[before.node - 1]
     victim = leader if dice.random() < 0.8 else anybody
@@ -160,22 +136,23 @@ def inject(fault: str, target: Target, nodes: list[Node], dice: random.Random) -
             relay.is_up.set()
 
 
-def check(values: list[Value]) -> None:
+def check_values(values: list[Value]) -> None:
+    expect(values, "nothing was committed")
     for old, new in pairwise(sorted(values)):
-        expect(new.number > old.number, f"a value was lost or repeated: {old}, {new}")
-        expect(new.term > old.term or new.node == old.node, f"two leaders: {old}, {new}")
+        guarantee(new.number > old.number, f"a value was lost or repeated: {old}, {new}")
+        guarantee(new.term > old.term or new.node == old.node, f"two leaders: {old}, {new}")
         # Each term can end with one commit that is durable but not acknowledged.
         skipped = new.number - old.number - 1
-        expect(skipped <= new.term - old.term, f"a commit was applied twice: {old}, {new}")
+        guarantee(skipped <= new.term - old.term, f"a commit was applied twice: {old}, {new}")
 
 
 def check_jobs(nodes: list[Node]) -> int:
     added = {job for (job,) in find(r"\d+ in term \d+: (?:put|push) (.+)", nodes)}
     taken = [job for (job,) in find(r"\d+ in term \d+: take (.+)", nodes)]
     inherited = {job for (job,) in find(r"term \d+ began after job (.+)", nodes)}
-    expect(len(set(taken)) == len(taken), "a job was taken twice")
+    guarantee(len(set(taken)) == len(taken), "a job was taken twice")
     lost = added - set(taken) - inherited
-    expect(not lost, f"jobs were lost: {lost}")
+    guarantee(not lost, f"jobs were lost: {lost}")
     return len(added)
 
 
@@ -184,7 +161,7 @@ def check_followers(nodes: list[Node], values: list[Value]) -> int:
     seen = find(r"saw (\d+) of term (\d+)", nodes)
     for number, term in seen:
         kept = terms.setdefault(int(number), int(term))
-        expect(kept == int(term), f"a follower saw record {number} of term {term}, which was lost")
+        guarantee(kept == int(term), f"a follower saw the lost record {number} of term {term}")
     leaders = {str(value.term): str(value.node) for value in values}
     for term, node in find(r"term (\d+) is served at node(\d).*", nodes):
         expect(leaders.get(term, node) == node, f"a follower named node {node} for term {term}")
@@ -241,23 +218,34 @@ def upgrade(nodes: list[Node], laggard: Node) -> None:
     expect(not laggard.values(), "the old version has led")
 
 
-def play(options: argparse.Namespace, stack: ExitStack) -> None:
-    work = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="election-lab-")))
-    target = Target(options.qctl, work)
-    stack.callback(target.kill)
-    *nodes, laggard = (Node(number, options.program, target, work) for number in (1, 2, 3, 4))
+def require_example() -> None:
+    example = lab.examples / "job_queue"
+    expect(example.exists(), f"{example} is missing: cargo build --release --example job_queue")
+
+
+@setup(prepare=require_example)
+def job_queue() -> Target:
+    target = Target(str(lab.program), WORK)
+    lab.cleanup.callback(target.kill)
+    return target
+
+
+@job_queue.row()
+def random_faults(target: Target) -> None:
+    """No job or commit is lost or repeated, through faults and a rolling upgrade of the records.
+
+    No follower sees a lost record, no node exits, and `qctl log history` agrees with the nodes.
+    """
+    *nodes, laggard = (Node(number, target) for number in (1, 2, 3, 4))
     laggard.kill()
-    for node in [*nodes, laggard]:
-        stack.callback(node.kill)
     wait_for_progress(nodes)
     check_history(target, nodes)
-    dice = random.Random(options.seed)
-    faults = dice.choices(FAULTS, k=options.faults)
+    faults = list(islice(lab.draws(FAULTS), lab.rounds(6 * len(FAULTS), 200)))
     for count, fault in enumerate(faults):
         if count == len(faults) // 2:
             upgrade(nodes, laggard)
         say(f"{count + 1}: {fault}, at {newest(nodes)}")
-        inject(fault, target, nodes, dice)
+        inject(fault, target, nodes)
         wait_for_progress(nodes)
     order("drain", ".*: no job", nodes)
     last = newest(nodes).number
@@ -265,29 +253,10 @@ def play(options: argparse.Namespace, stack: ExitStack) -> None:
     for node in nodes:
         node.kill()
     values = [value for node in nodes for value in node.values()]
-    check(values)
+    check_values(values)
     jobs, readings = check_jobs(nodes), check_followers(nodes, values)
-    expect(target.lossy_cuts or "power-cut" not in faults, "no power cut has lost a write")
+    expect(target.lossy_cuts, "no power cut has lost a write")
     target.read_log("verify")
     terms = len({value.term for value in values})
     say(f"{target.lossy_cuts} power cuts lost writes, and followers made {readings} readings")
-    say(f"passed: {jobs} jobs in {terms} terms, after {dict(Counter(faults))}")
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("qctl")
-    parser.add_argument("program", help="the built example")
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--faults", type=int, default=200)
-    options = parser.parse_args()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
-    try:
-        with ExitStack() as stack:
-            play(options, stack)
-    except Failed as failure:
-        sys.exit(f"FAILED with --seed {options.seed}: {failure}")
-
-
-if __name__ == "__main__":
-    main()
+    say(f"{jobs} jobs in {terms} terms")

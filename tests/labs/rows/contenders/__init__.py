@@ -1,0 +1,1 @@
+"""Hosts that contend for a disk without a cluster: with `arbitrate`, or in an election."""

@@ -1,0 +1,1 @@
+"""Elections among processes on loopback, whose paths to the disk lead through relays."""
