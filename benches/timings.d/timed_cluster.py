@@ -12,8 +12,8 @@ from functools import partial
 from pathlib import Path
 from random import Random
 
-from lab import expect
-from single_node import Node, single_node
+from matrix.checks import expect
+from matrix.single_node import Node, single_node
 from timing import Bench, command, timed
 
 
@@ -34,7 +34,7 @@ class Api(http.client.HTTPConnection):
 
 
 def start_node(bench: Bench, stack: ExitStack) -> Node:
-    node: Node = stack.enter_context(single_node(Path(bench.qctl)))
+    node = stack.enter_context(single_node(Path(bench.qctl)))
     os.environ["QCTL_HOST_FILES"] = str(node.directory)
     return node
 

@@ -7,8 +7,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from random import Random
 
-from idle_usage import wake_ups
-from lab import until
+from costs.usage import wake_ups
+from matrix.checks import until
 from timed_toolkit import serve
 from timing import Bench
 

@@ -12,7 +12,7 @@ from random import Random
 from typing import Any
 
 from etcd_members import Member, encoded, start_etcd
-from lab import expect
+from matrix.checks import expect
 from timed_cluster import Api, start_node
 from timed_toolkit import serve
 from timing import RECORD_BYTES, Bench, timed

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from random import Random
 
-from lab import until
+from matrix.checks import until
 from relayed_target import Target
 from timing import RECORD_BYTES, Bench, Cost, command, flushes, round_trips, run_once
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
 
-from lab import expect
+from matrix.checks import expect
 
 # A measurement is repeated until it has taken this long.
 ENOUGH_S = 0.25

@@ -1,14 +1,15 @@
-"""A cluster of one node on the loopback interface."""
+"""A cluster of one node on the loopback interface, which needs no root."""
 
 import os
 import signal
-import socket
-import struct
 import subprocess
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+
+from matrix.cgroup import listener
+from matrix.checks import expect
 
 # Starting more groups at once would overload a small machine.
 BATCH = 25
@@ -21,9 +22,9 @@ class Node:
 
     def qctl(self, *words: str) -> None:
         environment = {**os.environ, "QCTL_HOST_FILES": str(self.directory)}
-        done = subprocess.run([self.program, *words], env=environment, capture_output=True)
-        if done.returncode:
-            raise SystemExit(f"qctl {' '.join(words)}: {(done.stdout + done.stderr).decode()}")
+        command = [str(self.program), *words]
+        done = subprocess.run(command, env=environment, capture_output=True, text=True)
+        expect(done.returncode == 0, f"qctl {' '.join(words)}: {done.stdout}{done.stderr}")
 
     def apply(self, lines: list[str]) -> None:
         file = self.directory / "groups.toml"
@@ -31,11 +32,6 @@ class Node:
         self.qctl("config", "apply", "--yes", str(file))
 
     def add_groups(self, commands: list[str]) -> None:
-        self.create_groups(commands)
-        # This fails unless every group is online.
-        self.qctl("status")
-
-    def create_groups(self, commands: list[str]) -> None:
         for first in range(0, len(commands), BATCH):
             lines = []
             for command in commands[first : first + BATCH]:
@@ -45,13 +41,7 @@ class Node:
             self.apply(lines)
 
     def service(self) -> int:
-        return self.listener("qctl.sock")
-
-    def listener(self, name: str) -> int:
-        with socket.socket(socket.AF_UNIX) as client:
-            client.connect(str(self.directory / "run" / name))
-            credentials = client.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
-        return int(struct.unpack("3i", credentials)[0])
+        return listener(self.directory / "run/qctl.sock")
 
     def end(self) -> None:
         with suppress(OSError):

@@ -1,4 +1,4 @@
-/* Causes the traffic of an idle node and does nothing else, for tests/labs/idle-cost.
+/* Causes the traffic of an idle node and does nothing else, for `tests/labs/cost QCTL idle`.
  *
  *   floor DISK                             answers each command at the address DISK
  *   floor DISK COMMANDS DATAGRAMS PEER...  sends this many commands and datagrams a second

@@ -1,0 +1,1 @@
+"""The measurements of tests/labs/cost and tests/labs/beside-pacemaker."""
