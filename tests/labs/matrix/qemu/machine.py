@@ -28,9 +28,10 @@ from matrix.qemu.image import HTTP_PORT, IS_UP, SHELL_PORT, Image
 
 MARK = "--end-of-part--"
 COMMAND_S = 300
+# The older board `pc` computes the interrupt of each device in ACPI, which takes seconds.
 # A real switch would not forward the oversized packets of segmentation offload.
-HARDWARE = """-M pc,usb=off,smm=off,vmport=off,hpet=off -bios qboot.rom -accel tcg -m 768
-    -cpu qemu64,+rdrand -nodefaults -no-user-config -display none -no-reboot
+HARDWARE = """-M q35,sata=off,smbus=off,smm=off,vmport=off,hpet=off -bios qboot.rom -accel tcg
+    -m 768 -cpu qemu64,+rdrand -nodefaults -no-user-config -display none -no-reboot
     -device virtio-serial-pci -global virtio-net-pci.host_tso4=off"""
 KERNEL_OPTIONS = """console=ttyS0 loglevel=4 panic=-1 mitigations=off nokaslr no_timer_check
     cryptomgr.notests audit=0 apparmor=0 random.trust_cpu=on tsc=reliable net.ifnames=0"""
@@ -115,7 +116,9 @@ class Qemu(Machine):
         self.is_up.clear()
         pairs = [socket.socketpair() for _ in range(2)]
         ports = [theirs.fileno() for _, theirs in pairs]
-        self.process = subprocess.Popen(self.command_line(ports), stdin=DEVNULL, pass_fds=ports)
+        self.process = subprocess.Popen(
+            self.command_line(ports), stdin=DEVNULL, pass_fds=ports, start_new_session=True
+        )
         # The runner empties this cgroup even if the lab is killed.
         (cgroup := cgroup_of_lab(os.getpid()) / self.name).mkdir(parents=True, exist_ok=True)
         (cgroup / "cgroup.procs").write_text(str(self.process.pid))
