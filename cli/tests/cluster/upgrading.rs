@@ -1,4 +1,4 @@
-//! Protocol levels and `cluster upgrade`. `tests/labs/mixed-lab` runs the same scenarios with a
+//! Protocol levels and `cluster upgrade`. The labs `upgrade.*` run the same scenarios with a
 //! released binary.
 
 use crate::fixtures::upgrading::{old_cluster, versions};
