@@ -11,8 +11,8 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from etcd_members import Member, encoded, start_etcd
 from matrix.checks import expect
+from rows.elections.etcd_members import Member, encoded, start_etcd
 from timed_cluster import Api, start_node
 from timed_toolkit import serve
 from timing import RECORD_BYTES, Bench, timed

@@ -10,7 +10,7 @@ from pathlib import Path
 from random import Random
 
 from matrix.checks import until
-from relayed_target import Target
+from rows.elections.relayed_target import Target
 from timing import RECORD_BYTES, Bench, Cost, command, flushes, round_trips, run_once
 
 CALLS = 10, 200, 2_000

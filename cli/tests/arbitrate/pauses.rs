@@ -1,4 +1,4 @@
-//! `--again` and `--freeze-for`. `tests/labs/pause-lab` has the long pauses, and tgt.
+//! `--again` and `--freeze-for`. The labs `freeze-for.*` have the long pauses, and tgt.
 
 use super::world::{RunningProcess, World, depose_owner, until, until_dead};
 use crate::lateness::retry_if_late;
