@@ -1,5 +1,5 @@
-//! Memory settings, and the guest features that need no libvirt. `tests/labs/guest-lab` runs real
-//! guests.
+//! Memory settings, and the guest features that need no libvirt. `tests/labs/rows/guests` runs
+//! real guests.
 
 use crate::fixtures::configuring::apply;
 use crate::world::{World, until};

@@ -1,5 +1,5 @@
 <!--
-A definition with the elements that virt-manager saves for a Linux guest, for `tests/labs/guest-lab`.
+A definition with the elements that virt-manager saves for a Linux guest.
 It runs under emulation, with little memory and with a network of its own.
 -->
 <domain type="qemu">

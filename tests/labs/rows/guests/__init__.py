@@ -1,0 +1,1 @@
+"""Virtual machines on three hosts, each with its own systemd and libvirt."""
