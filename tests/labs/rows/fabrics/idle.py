@@ -8,13 +8,15 @@ import time
 from collections import Counter
 from typing import NamedTuple
 
-from guests import PORTALS, Host
-from lab import expect, say
-from san import San
-from transports import Iscsi
+from matrix.checks import expect, say
+from matrix.lab import lab
+from matrix.qemu.machine import Qemu
+from matrix.qemu.san import San
+from matrix.qemu.transports import PORTALS, unit
+
+from rows.fabrics import LIO
 
 POLL_S = 10
-REPORT_S = 300
 # The product's intervals for a pass over all paths, and for a timed reservation change.
 PASS_S, CHANGE_S = 30, 300
 TRACING = "/sys/kernel/tracing"
@@ -50,7 +52,7 @@ STAND_INS = [
 ]
 
 
-def start_trace(node: Host, kinds: set[str]) -> None:
+def start_trace(node: Qemu, kinds: set[str]) -> None:
     wanted = " || ".join(f"opcode == {code}" for code, kind in OPCODES.items() if kind in kinds)
     node.sh(f"""
         [ -e {EVENT} ] || mount -t tracefs none {TRACING}
@@ -60,7 +62,7 @@ def start_trace(node: Host, kinds: set[str]) -> None:
     """)
 
 
-def end_trace(san: San, node: Host) -> dict[str, Counter[Command]]:
+def end_trace(san: San, node: Qemu) -> dict[str, Counter[Command]]:
     """Returns the commands that each path has completed since `start_trace`."""
     trace = node.sh(f"echo 0 >{EVENT}/enable; cat {TRACING}/trace")
     paths = {}
@@ -74,11 +76,11 @@ def end_trace(san: San, node: Host) -> dict[str, Counter[Command]]:
         )
         for (kind, blocks, status), count in sorted(paths[device].items()):
             size = f" of {blocks} blocks" if kind in ("READ", "WRITE") else ""
-            say(f"  {node.name}, {device}: {count} x {kind}{size}, {status}")
+            say(f"{node.name}, {device}: {count} x {kind}{size}, {status}")
     return paths
 
 
-def check_passes(san: San, member: Host, passes_min: int) -> None:
+def check_passes(san: San, member: Qemu, passes_min: int) -> None:
     """Checks that each path was rehearsed this often, without a change to the disk."""
     for device, commands in end_trace(san, member).items():
         for command in STAND_INS:
@@ -89,13 +91,13 @@ def check_passes(san: San, member: Host, passes_min: int) -> None:
             expect(is_harmless, f"{member.name} sent {command} through {device}")
 
 
-def run_cluster_check(san: San, member: Host) -> list[str]:
+def run_cluster_check(san: San, member: Qemu) -> list[str]:
     """Returns the findings about the disk. Those about times and clocks measure the emulation."""
     start_trace(member, set(OPCODES.values()))
-    findings = san.other(member).client.request("/check").get("findings", [])
+    findings = san.other(member).api.request("/check").get("findings", [])
     for finding in findings:
         mark = "!" if not finding["good"] else "~" if finding["next"] else " "
-        say(f"  {mark} {finding['about']}: {finding['text']}")
+        say(f"{mark} {finding['about']}: {finding['text']}")
     check_passes(san, member, 1)
     about_disk = [finding for finding in findings if finding["about"] == "disk"]
     for finding in about_disk:
@@ -103,7 +105,7 @@ def run_cluster_check(san: San, member: Host) -> list[str]:
     return [finding["text"] for finding in about_disk]
 
 
-def check_proof(member: Host, findings: list[str]) -> None:
+def check_proof(member: Qemu, findings: list[str]) -> None:
     for text in findings:
         is_gap = text.startswith("unproven on") and UNPROVEN_ON_LIO not in text
         expect(not is_gap, f"cluster check said: {text}")
@@ -111,9 +113,9 @@ def check_proof(member: Host, findings: list[str]) -> None:
     expect(any(text.startswith(proof) for text in findings), f"cluster check did not say: {proof}")
 
 
-def term_without_conditions(node: Host) -> tuple[str, str]:
+def term_without_conditions(node: Qemu) -> tuple[str, str]:
     """Returns the owner and the epoch."""
-    status = node.client.status()
+    status = node.status()
     expect(status, f"{node.name} does not answer")
     expect(not status["conditions"], f"{node.name} has conditions: {status['conditions']}")
     expect(status["healthy"], f"{node.name} says: {status['problems']}")
@@ -121,20 +123,20 @@ def term_without_conditions(node: Host) -> tuple[str, str]:
 
 
 def check_aptpl(san: San) -> None:
-    state = san.array.sh(f"cat {Iscsi.UNIT}/pr/res_aptpl_active")
+    state = san.array.sh(f"cat {unit(0)}/pr/res_aptpl_active")
     expect("Activated" in state, f"APTPL is off: {state}")
 
 
-def take_kernel_log(host: Host) -> list[str]:
-    """Returns the messages since the last call, and keeps them for `keep_evidence`."""
+def take_kernel_log(host: Qemu) -> list[str]:
+    """Returns the messages since the last call, and keeps them for a report."""
     return host.sh("dmesg -c | tee -a /var/log/kernel").splitlines()
 
 
 def check_kernel_logs(san: San) -> None:
     faults = []
-    for host in san.hosts:
+    for host in *san.nodes, san.array:
         lines = take_kernel_log(host)
-        say(f"  the kernel of {host.name} logged {len(lines)} lines")
+        say(f"the kernel of {host.name} logged {len(lines)} lines")
         faults += [f"{host.name}: {line}" for line in lines if not HARMLESS.search(line)]
     expect(not faults, f"the kernels logged {len(faults)} faults: {faults[:10]}")
 
@@ -142,25 +144,22 @@ def check_kernel_logs(san: San) -> None:
 def watch(san: San, seconds: float) -> None:
     """Fails on the first condition, new term, or loss of APTPL."""
     began, term = time.monotonic(), term_without_conditions(san.owner())
-    report_at = min(REPORT_S, seconds)
-    elapsed = 0.0
-    while elapsed < seconds:
+    while time.monotonic() - began < seconds:
         time.sleep(POLL_S)
-        elapsed = time.monotonic() - began
         for node in san.nodes:
             found = term_without_conditions(node)
             expect(found == term, f"owner and epoch were {term}, and are {found} on {node.name}")
         check_aptpl(san)
-        if elapsed >= report_at:
-            report_at = min(report_at + REPORT_S, seconds)
-            say(f"  {elapsed:.0f} s without a condition; {term[0]} owns epoch {term[1]}")
 
 
-def stay_idle(san: San, minutes: int) -> None:
+@LIO.row()
+def idle(san: San) -> None:
+    """The member of an idle cluster rehearses a takeover on each path, without a false alarm."""
+    minutes = lab.rounds(2, 30)
     owner, member, seconds = san.owner(), san.member(), minutes * 60
     san.move_to(owner)
     san.check_stays_healthy()
-    for host in san.hosts:
+    for host in *san.nodes, san.array:
         take_kernel_log(host)
     findings = run_cluster_check(san, member)
 
@@ -171,7 +170,7 @@ def stay_idle(san: San, minutes: int) -> None:
         watch(san, seconds)
     finally:
         # A long gap shows that the host has stalled.
-        say(f"  the group's longest gap was {san.app.longest_pause(began):.1f} s")
+        say(f"the group's longest gap was {san.app.longest_pause(began):.1f} s")
     changes = sum(commands.total() for commands in end_trace(san, owner).values())
     changes_max = (time.monotonic() - began) // CHANGE_S + 1
     # A pass begins with the first probe after its interval.

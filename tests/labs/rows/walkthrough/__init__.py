@@ -1,0 +1,1 @@
+"""docs/start/san.md, on two emulated nodes that reach a LIO array over two fabrics."""
