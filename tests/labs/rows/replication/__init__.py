@@ -1,0 +1,1 @@
+"""Data that has a copy on each node: PostgreSQL, Redis and DRBD mirrors."""
