@@ -18,7 +18,7 @@ ON_DATA = "qctl arbitrate /dev/mapper/data --cluster alpha --node 1"
 MOUNTING = f"{ON_DATA} --mount /dev/mapper/data:"
 ELECTING = "qctl elect --create-log 'emu:/tmp/election?nexus="
 ELSEWHERE = {
-    ("arbitrate.md", "tests/labs/arbitrate-units-lab"): [
+    ("arbitrate.md", "tests/labs/rows/services/arbitrate_units.py"): [
         'unit="qctl-run@',
         'systemctl edit "$unit"',
         'systemctl enable --now --no-block "$unit"',
@@ -27,7 +27,7 @@ ELSEWHERE = {
         "qctl arbitrate --clean-up DISK",
         f"{ON_DATA} --again",
     ],
-    ("arbitrate.md", "tests/labs/nginx-lab"): [
+    ("arbitrate.md", "tests/labs/rows/nginx/site.py"): [
         "systemctl disable --now nginx",
         "mkfs.ext4 /dev/mapper/data",
         f"{MOUNTING}/var/www/html",
