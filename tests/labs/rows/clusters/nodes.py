@@ -15,7 +15,7 @@ from rows.clusters.site import (
 )
 
 
-@cluster.row(series=["links"])
+@cluster.row(series=["power"])
 def planned_moves(site: Site) -> None:
     """A group that is moved from node to node never runs twice."""
     for node in *site.nodes[1:], site.nodes[0]:
@@ -35,7 +35,7 @@ def power_loss(site: Site, role: str) -> None:
         site.lose_power(site.isolate_web_on(victim))
 
 
-@cluster.row(series=["links"])
+@cluster.row(series=["owner"])
 def service_killed(site: Site) -> None:
     """A group keeps its process while its node's service is killed and started again."""
     with keeps_process(site.web):
@@ -58,7 +58,7 @@ def owner_stunned(site: Site) -> None:
         site.settle()
 
 
-@cluster.row(series=["links"])
+@cluster.row(series=["owner"])
 def old_replica(site: Site) -> None:
     """A node that boots with an old copy of its database gets every change."""
     host = site.host()
