@@ -1,4 +1,4 @@
-//! `group reload` of commands. `tests/labs/units-lab` reloads systemd units.
+//! `group reload` of commands. The row `units.reload` reloads systemd units.
 
 use crate::world::{World, until};
 use serde_json::json;

@@ -1,5 +1,5 @@
 //! Work that runs on a node without its group. The agents are real, and `docker.sh` and `xl.sh`
-//! imitate what they control. `tests/labs/strays-lab` covers units and podman.
+//! imitate what they control. `tests/labs/rows/services` covers units and podman.
 
 use crate::fixtures::configuring::apply;
 use crate::world::{World, until};
