@@ -183,15 +183,16 @@ def check_history(target: Target, nodes: list[Node]) -> None:
         elif killed is nodes:
             nodes[old.node - 1].start()
         living = [node for node in nodes if node.process.poll() is None]
-        changes.append((wait_for_term(living, old.term), began, time.time(), not killed))
+        changes.append((wait_for_term(living, old.term), began, time.time()))
         for node in set(nodes) - set(living):
             node.restart()
     history = json.loads(target.read_log("history"))
     expect(all(gap["expired"] for gap in history["gaps"]), f"a gap: {history}")
     pairs = {term["first_epoch"]: (last, term) for last, term in pairwise(history["terms"])}
-    for new, began, ended, was_asked in changes:
+    for new, began, ended in changes:
         last, term = pairs[new.term]
-        resigned = was_asked and find(rf"term {last['first_epoch']} ended: Ok.*", nodes)
+        # A node that lost its term before it read the order resigns from its next one.
+        resigned = find(rf"term {last['first_epoch']} ended: Ok.*", nodes)
         how = "restart" if last["node"] == new.node else "hand-over" if resigned else "takeover"
         told = term["node"], term["host"], term["began"]
         expect(told == (new.node, socket.gethostname(), how), f"not a {how} by {new}: {term}")
@@ -223,7 +224,8 @@ def require_example() -> None:
     expect(example.exists(), f"{example} is missing: cargo build --release --example job_queue")
 
 
-@setup(prepare=require_example)
+# The relays must forward each command within the 60 ms of the profile.
+@setup(prepare=require_example, heavy=True)
 def job_queue() -> Target:
     target = Target(str(lab.program), WORK)
     lab.cleanup.callback(target.kill)
