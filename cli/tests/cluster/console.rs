@@ -1,5 +1,5 @@
 //! The HTTP server of `qctl console`: access control and request forwarding.
-//! `tests/labs/console-lab` tests the page itself.
+//! `tests/labs/rows/console` tests the page itself.
 
 use crate::fixtures::console::{Console, JSON_CONTENT_TYPE_HEADER};
 use crate::world::World;

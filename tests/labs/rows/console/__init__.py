@@ -1,0 +1,1 @@
+"""The page of `qctl console` in Chromium. The rows save the pictures of docs/operate/console."""
