@@ -1,4 +1,4 @@
-"""Uses the client that interfaces-lab has generated. The argument is the lab's directory."""
+"""Uses the client that rows/interfaces.py has generated. The argument is the lab's directory."""
 
 import http.client
 import importlib
