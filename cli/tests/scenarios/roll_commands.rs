@@ -1,5 +1,5 @@
 //! A node's side of a roll: its command, reboot and check. A simulated host only creates a file to
-//! request a reboot; `tests/labs/roll-lab` reboots hosts with systemd.
+//! request a reboot; the rows `roll.*` reboot hosts with systemd.
 
 use crate::world::{World, until};
 use std::fs;
