@@ -1,5 +1,5 @@
 //! Tests of when a group's disks are reserved. The file system is on a loop device, and `fence`
-//! names an emulated disk. `tests/labs/volume-lab` has real LUNs.
+//! names an emulated disk. `tests/labs/rows/volumes` has real LUNs.
 
 use crate::fixtures::data_disks::{is_reserved, lun};
 use crate::fixtures::mount::{LoopDevice, create_files_group, loop_device, unshare_mounts};

@@ -2,14 +2,32 @@
 
 from dataclasses import dataclass
 
-from guests import PORTALS
-from luns import ATTACHED_DEVICE, ATTACHED_LUN, ATTACHED_TARGET, LUKS_UUID
+from matrix.qemu.image import Image
+from matrix.qemu.transports import PORTALS
+from rows.volumes.luns import ATTACHED_LINK, ATTACHED_LUN, ATTACHED_TARGET
 
 MKFS = "/sbin/mkfs.ext4 -q -E nodiscard"
 LUKS_FORMAT = "cryptsetup -q luksFormat --pbkdf pbkdf2 --pbkdf-force-iterations 1000 --offset 2048"
 # Emulated machines are too slow for the time limits that the agents recommend.
 SLOW = "start-timeout=3min stop-timeout=1min monitor-timeout=3min"
 CRYPT = f"--ocf heartbeat:crypt {SLOW} crypt_type=luks2"
+LUKS_UUID = "00000001-0002-4003-8004-000000000005"
+MD_UUID = "00000001:00000002:00000003:00000004"
+AGENTS = Image(
+    packages="resource-agents", host_files="/bin/bash", on_boot="mkdir /run/resource-agents"
+)
+LAYERS = AGENTS + Image(
+    packages="mdadm cryptsetup-bin btrfs-progs",
+    modules="dm_crypt ecb xts algif_skcipher raid1 btrfs",
+    files={
+        "etc/luks.key": "the-key-of-the-lab",
+        "etc/mdadm/mdadm.conf": "AUTO -all\n",
+        "etc/md.conf": f"DEVICE /dev/mapper/lun*\nARRAY /dev/md0 UUID={MD_UUID}\n",
+        "lib/udev/rules.d/61-luks.rules": 'ENV{DM_NAME}=="lun6", '
+        f'SYMLINK+="disk/by-uuid/{LUKS_UUID}"\n',
+    },
+)
+ZFS = AGENTS + Image("zfsutils-linux", modules="zfs", on_boot="printf 000$host >/etc/hostid")
 
 
 @dataclass
@@ -60,7 +78,7 @@ STACKS = {
     "md": Stack(
         [7, 8],
         f"""mdadm --create /dev/md0 --run --level 1 -n 2 --size 16M --bitmap internal \
-            --homehost any --uuid 00000001:00000002:00000003:00000004 $PWD/lun7 $PWD/lun8
+            --homehost any --uuid {MD_UUID} $PWD/lun7 $PWD/lun8
         {MKFS} /dev/md0""",
         f"--ocf heartbeat:mdraid {SLOW} mdadm_conf=/etc/md.conf md_dev=/dev/md0 "
         "--disk /dev/md0:/srv/md",
@@ -108,6 +126,13 @@ STACKS = {
         [ATTACHED_LUN],
         "true",
         f"--ocf heartbeat:iscsi {SLOW} portal={PORTALS[1]}:3260 target={ATTACHED_TARGET} "
-        f"--disk {ATTACHED_DEVICE}:/srv/attached --format ext4",
+        f"--disk /dev/{ATTACHED_LINK}:/srv/attached --format ext4",
     ),
 }
+
+
+def luns_of(names: list[str]) -> list[int]:
+    """Includes the LUNs by which the stacks grow."""
+    stacks = [STACKS[name] for name in names]
+    spares = (stack.growth[0] for stack in stacks if stack.growth)
+    return sorted([*spares, *(lun for stack in stacks for lun in stack.luns)])

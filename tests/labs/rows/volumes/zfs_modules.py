@@ -1,11 +1,11 @@
-"""Builds Debian's zfs-dkms for the guests' kernel. The modules are cached beside that kernel's."""
+"""Builds Debian's zfs-dkms for the machines' kernel. Its modules are cached beside the kernel's."""
 
 import os
 import shutil
 from pathlib import Path
 
-import debian
-from lab import install, run, say
+from matrix.checks import install, run, say
+from matrix.qemu import debian
 
 
 def add_modules(kernel: debian.Kernel) -> None:
@@ -13,14 +13,14 @@ def add_modules(kernel: debian.Kernel) -> None:
     if not (modules / "zfs").exists():
         say("building the ZFS modules, which takes about ten minutes once")
         build(modules.name).rename(modules / "zfs")
-    kernel.files |= {file.stem: file for file in (modules / "zfs").iterdir()}
 
 
 def build(release: str) -> Path:
     """Returns a directory with the modules for this release of Linux."""
     install("gcc-12", "make", "libelf1")
-    suite, headers = debian.Suite("bookworm", debian.CACHE / "zfs"), f"linux-headers-{release}"
-    suite.unpack(["zfs-dkms", headers, *suite.dependencies(headers, "linux-(?:headers|kbuild)-")])
+    suite, headers = debian.Suite(debian.STABLE, debian.CACHE / "zfs"), f"linux-headers-{release}"
+    needs = suite.dependencies([headers], "linux-(?:headers|kbuild)-")
+    suite.unpack(["zfs-dkms", headers, *needs])
     sources = suite.directory / "files/usr/src"
     [common], [zfs] = sources.glob("linux-headers-*-common"), sources.glob("zfs-*")
     (sources / headers / "Makefile").write_text(f"include {common}/Makefile\n")
