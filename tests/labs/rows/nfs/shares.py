@@ -6,9 +6,9 @@ import time
 from collections import Counter
 from itertools import pairwise
 
-from guests import Host
-from image import ROW_BYTES
-from lab import expect, until
+from matrix.checks import guarantee, say, until
+from matrix.qemu.machine import Qemu
+from rows.nfs.image import ROW_BYTES
 
 PATIENCE_S = 300
 ALL_PROTOCOLS = 3
@@ -26,9 +26,9 @@ class Share:
         self.synced_at: list[float] = []
         self.rows = self.refusals = 0
         self.mishaps: Counter[str] = Counter()
-        self.announcements: list[tuple[float, str]] = []
+        self.announcements: list[tuple[float, int]] = []
         self.connected_at: list[float] = []
-        self.processes: list[tuple[Host, str]] = []
+        self.processes: list[tuple[Qemu, str]] = []
 
     def record(self, event: str, details: list[str]) -> None:
         if event == "synced":
@@ -39,7 +39,7 @@ class Share:
         else:
             self.mishaps[" ".join(details) or STOLEN] += 1
 
-    def start(self, holder: Host, rival: Host | None) -> None:
+    def start(self, holder: Qemu, rival: Qemu | None) -> None:
         self.file, self.rows = f"rows{len(self.synced_at)}", 0
         self.mishaps.clear()
         self.launch(holder, "holder")
@@ -49,7 +49,7 @@ class Share:
         self.until_served()
         self.check_clients()
 
-    def launch(self, client: Host, program: str) -> None:
+    def launch(self, client: Qemu, program: str) -> None:
         command = f"{program} {self.name} /mnt/{self.name}/{self.file} >/run/writers 2>&1"
         self.processes.append((client, client.sh(f"{command} & echo $!").strip()))
 
@@ -68,38 +68,34 @@ class Share:
         until(f"the clients of {self.name}", lambda: is_served() or self.mishaps, PATIENCE_S)
 
     def check_clients(self) -> None:
-        expect(not self.mishaps, f"SAFETY VIOLATION: {self.name}: {dict(self.mishaps)}")
+        guarantee(not self.mishaps, f"{self.name}: {dict(self.mishaps)}")
 
-    def check_rows(self, server: Host) -> None:
+    def check_rows(self, server: Qemu) -> None:
         """Checks that the server's disk has every row that was acknowledged."""
         rows = self.rows
         found = server.sh(f"head -c {rows * ROW_BYTES} {self.directory}/{self.file}").split()
         is_complete = found == [str(row + 1) for row in range(rows)]
-        expect(is_complete, f"SAFETY VIOLATION: {self.name} lost some of {rows} synced writes")
+        guarantee(is_complete, f"{self.name} lost some of {rows} synced writes")
 
-    def pause(self, since: float) -> float:
-        return max(new - old for old, new in pairwise(self.synced_at) if new > since)
-
-    def announcement(self, node: Host, since: float) -> float:
-        return next(at for at, name in self.announcements if at > since and name == node.name)
-
-    def reconnect_delay(self, ready: float) -> float:
-        """Returns how long the client took to connect to a server that was ready."""
-        return next((at - ready for at in self.connected_at if at > ready), 0)
+    def report_pause(self, since: float, server: Qemu) -> None:
+        pause_s = max(new - old for old, new in pairwise(self.synced_at) if new > since)
+        ready = next(at for at, node in self.announcements if at > since and node == server.number)
+        delay_s = next((at - ready for at in self.connected_at if at > ready), 0)
+        say(f"the client paused for {pause_s:.1f} s, of which {delay_s:.1f} s to reconnect")
 
 
-def watch_cable(client: Host, shares: dict[str, Share]) -> None:
+def watch_cable(client: Qemu, shares: dict[str, Share]) -> None:
     """Records when a server announces its address, and when it accepts the client's connection."""
     cable = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
-    cable.bind((f"to-{client.name}", ALL_PROTOCOLS))
+    cable.bind((client.port("lan"), ALL_PROTOCOLS))
 
     def watch() -> None:
         while frame := cable.recv(64):
             for share in list(shares.values()):
                 address, kind = socket.inet_aton(share.address), frame[12:14]
                 if kind == ARP and frame[28:32] == frame[38:42] == address:
-                    # A guest's name is the last digit of its MAC.
-                    share.announcements.append((time.monotonic(), f"{frame[11]:x}"))
+                    # A machine's number is the last byte of its MAC address.
+                    share.announcements.append((time.monotonic(), frame[11]))
                 elif kind == IPV4 and frame[26:30] == address and frame[47] & SYN_ACK == SYN_ACK:
                     share.connected_at.append(time.monotonic())
 
