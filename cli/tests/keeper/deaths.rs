@@ -1,9 +1,11 @@
 //! Tests crashes and hangs of a group's monitor, its keeper process, or one after the other.
 
-use super::world::{World, distant_deadline, freezer_options, parent};
+use super::world::{World, cgroup_of, distant_deadline, freezer_options, parent};
 use crate::processes::{remove_guard, state, until, until_dead};
 use nix::sys::signal::{Signal, kill};
+use quorum_arbiter::keeper::Cgroup;
 use quorum_resources::monitor::{MonitorUpdate, State};
+use std::sync::Arc;
 
 #[test]
 fn groups_die_with_their_monitor_and_restart_under_the_next() {
@@ -60,6 +62,35 @@ fn killing_a_keeper_kills_only_its_group() {
         until_dead(deep);
         world.until_running("db");
         assert_eq!(service.status("db").unwrap().state, State::Running);
+    }
+}
+
+/// The service's backstop can freeze the cgroup between the keeper's fork and the command's exec.
+#[test]
+fn a_command_that_is_frozen_before_its_exec_can_be_killed() {
+    if !freezer_options()[0].is_empty() {
+        return;
+    }
+    let world = World::new(&[]);
+    let service = world.service();
+    service.start_group(&world.looping_start_request("db", distant_deadline()));
+    let sibling = cgroup_of(service.shell("db")).unwrap();
+    let cgroup = Arc::new(Cgroup::at(sibling.directory().with_file_name("web")));
+    let while_in_use = Arc::downgrade(&cgroup);
+    std::thread::spawn(move || {
+        while let Some(cgroup) = while_in_use.upgrade() {
+            let _not_there_yet = cgroup.freeze();
+        }
+    });
+    // The keeper thaws the cgroup just before its fork, so a single start can escape.
+    for _ in 0..5 {
+        let web = world.looping_start_request("web", distant_deadline());
+        service.client.start(&web).unwrap();
+        until("the command to be frozen", || {
+            (!cgroup.processes().is_empty() && cgroup.is_frozen()).then_some(())
+        });
+        service.client.kill("web").unwrap();
+        service.until("web", |state| !state.is_there());
     }
 }
 

@@ -1,13 +1,14 @@
 //! Freezing needs nothing that can run out, and a process that is stuck in the kernel is reported.
 
 use super::template::template_of;
-use super::world::{Service, World, deadline_in_ms, distant_deadline, freezer_options, parent};
+use super::world::{
+    Service, World, cgroup_of, deadline_in_ms, distant_deadline, freezer_options, parent,
+};
 use crate::folder::Folder;
 use crate::processes::{remove_guard, state, until};
 use crate::shortage::{self, RAISED_OOM_ADJUSTMENT, TaskLimit, oom_adjustment, status_kib};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use quorum_arbiter::keeper::Cgroup;
 use quorum_core::Instant;
 use quorum_resources::kinds::{Place, worker};
 use quorum_resources::monitor::{ClientError, Refusal, State};
@@ -20,13 +21,7 @@ fn start_sleeper(world: &World, service: &Service, name: &str, deadline: Instant
 }
 
 pub(super) fn is_frozen(pid: i32) -> bool {
-    let cgroups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap();
-    let own = cgroups.lines().find_map(|line| line.strip_prefix("0::/"));
-    let cgroup = Cgroup::root()
-        .unwrap()
-        .zip(own)
-        .map(|(root, own)| Cgroup::at(root.directory().join(own)));
-    state(pid) == Some('T') || cgroup.is_some_and(|one| one.is_frozen())
+    state(pid) == Some('T') || cgroup_of(pid).is_some_and(|one| one.is_frozen())
 }
 
 #[test]

@@ -32,6 +32,12 @@ pub(crate) fn freezer_options() -> Vec<&'static [&'static str]> {
     vec![signals]
 }
 
+pub(crate) fn cgroup_of(pid: i32) -> Option<Cgroup> {
+    let cgroups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap();
+    let own = cgroups.lines().find_map(|line| line.strip_prefix("0::/"))?;
+    Some(Cgroup::at(Cgroup::root().unwrap()?.directory().join(own)))
+}
+
 pub(crate) struct World {
     folder: Folder,
     pub(crate) monitor: Child,

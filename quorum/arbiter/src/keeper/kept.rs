@@ -18,6 +18,7 @@ use quorum_host::process::spawned::{SpawnedChild, kill_orphans, wait_for_exit};
 use quorum_protocol::Instant;
 use std::ffi::{OsStr, OsString};
 use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::Shutdown;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
@@ -230,6 +231,9 @@ impl SupervisedCommand {
     /// and this process adopts and kills the rest. Never blocks.
     pub fn kill_keeper(&self) {
         lock(&self.keeper).kill();
+        // A command that was frozen before its exec still has the keeper's end of the channel, so
+        // the listener would never see that end close.
+        let _closed_already = self.channel.socket.shutdown(Shutdown::Read);
     }
 
     /// Freezes the command from this process, in case the keeper hangs. Makes one pass over the
