@@ -1,4 +1,4 @@
-//! Tests of storage without a gate. A gate needs its own kernel: see `tests/labs/watchdog-lab`.
+//! Tests of storage without a gate. A gate needs its own kernel: see `tests/labs/rows/watchdog`.
 
 use super::{Locations, Record, drain_all, is_drained, silence};
 use quorum_arbiter::host::now;
