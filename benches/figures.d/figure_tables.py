@@ -53,7 +53,7 @@ def takeover(output: str) -> str:
 
 
 def pauses(output: str) -> str:
-    sanlock = "sanlock " + find(r"^sanlock has version (\S+)", output)[1]
+    sanlock = "sanlock " + find(r"^ *sanlock has version (\S+)", output)[1]
     labels = {
         "qctl": "qctl",
         "sanlock with io_timeout 1": f"{sanlock}, `io_timeout` 1 s",
@@ -61,7 +61,7 @@ def pauses(output: str) -> str:
     }
     rows = []
     for name, label in labels.items():
-        pause, ms = find(rf"^{name}: survived (\d+ s), took over in (\d+) ms", output).groups()
+        pause, ms = find(rf"^ *{name}: survived (\d+ s), took over in (\d+) ms", output).groups()
         rows.append([label, pause, number(int(ms) / 1000, "s")])
     return table(["system", "longest of these pauses survived", "takeover"], rows)
 

@@ -1,35 +1,14 @@
-"""What tests/labs/standby-lab and tests/labs/mirror-lab share: a network of their own, waiting, and the rounds of power losses."""
+"""What tests/labs/mirror-lab and tests/labs/mirror-guest-lab need beyond the harness: their subnet, and the rounds of power losses."""
 
 import json
 import os
 import signal
-import subprocess
-import sys
-import time
 
-WORK = "/run/lab"
-BEGAN = time.monotonic()
+from matrix import network
+from matrix.checks import Failed, expect, install, run, say, until
+from matrix.lab import WORK
 
-
-class Failed(Exception):
-    pass
-
-
-def run(*command, **options):
-    return subprocess.run(command, check=True, text=True, **options)
-
-
-def say(text):
-    print(f"{time.monotonic() - BEGAN:6.1f} s  {text}", flush=True)
-
-
-def install(*packages):
-    query = ["dpkg-query", "-W", "-f=${db:Status-Status}"]
-    missing = [name for name in packages if subprocess.run([*query, name], capture_output=True).stdout != b"installed"]
-    if missing:
-        run("apt-get", "update", "-qq")
-        run("apt-get", "install", "-y", "-qq", "--no-install-recommends", *missing, stdout=subprocess.DEVNULL,
-            env={**os.environ, "DEBIAN_FRONTEND": "noninteractive"})
+__all__ = ["WORK", "Failed", "Play", "expect", "install", "is_isolated", "isolate", "run", "say", "until"]
 
 
 def is_isolated():
@@ -37,29 +16,9 @@ def is_isolated():
 
 
 def isolate():
-    """Continues in namespaces of its own, with one bridge and an empty /run. Both vanish with the lab."""
-    if not is_isolated():
-        os.environ["QCTL_LAB"] = str(os.getpid())
-        os.execvp("unshare", ["unshare", "--mount", "--net", sys.executable, "-B", *sys.argv])
-    run("mount", "-t", "tmpfs", "-o", "mode=755", "lab", "/run")
-    os.makedirs(WORK)
+    network.isolate()
+    network.ip("address add 192.0.2.100/24 dev lan")
     signal.signal(signal.SIGTERM, lambda *_: expect(False, "the lab was terminated"))
-    for line in ["link set lo up", "link add lan type bridge", "address add 192.0.2.100/24 dev lan", "link set lan up"]:
-        run("ip", *line.split())
-
-
-def until(what, look, seconds=120, pause=0.1):
-    end = time.monotonic() + seconds
-    while not (found := look()):
-        if time.monotonic() > end:
-            raise Failed(f"not within {seconds} s: {what}")
-        time.sleep(pause)
-    return found
-
-
-def expect(is_true, what):
-    if not is_true:
-        raise Failed(what)
 
 
 class Play:

@@ -84,7 +84,7 @@ def disk_pause_without_a_member(rack: Rack) -> None:
 
 
 @size_8.row(victims=["owner", "quarter"])
-@size_64.row(victims=["owner", "quarter"], long=True)
+@size_64.row(victims=["owner", "quarter"], long=lambda variant: variant["victims"] != "quarter")
 def power_loss(rack: Rack, victims: str) -> None:
     """If the owner is lost, also with the nodes that are next in line, only their groups move."""
     owner = rack.owner()

@@ -24,7 +24,7 @@ def scenario(**variants: Variants) -> Callable[[Callable[..., None]], None]:
 
     def register(play: Callable[..., None]) -> None:
         LIO.row(long=lambda variant: variant != first, alone=False, **variants)(play)
-        NVMET.row(long=True, alone=False, **variants)(play)
+        NVMET.row(long=lambda variant: play.__name__ != "port_roles", alone=False, **variants)(play)
 
     return register
 

@@ -44,8 +44,8 @@ ELSEWHERE = {
         "pcs constraint colocation add db with quorum",
         "pcs constraint order quorum then db",
     ],
-    ("install.md", "step toolkit-install"): ["cargo install --path cli --no-default-features"],
-    ("install.md", "step release-toolkit"): [
+    ("install.md", "step long toolkit-install"): [
+        "cargo install --path cli --no-default-features",
         "cli/dist/debian-package --toolkit",
         "cli/dist/rpm-package --toolkit",
         "apt install ./target/debian/qctl-toolkit_",
