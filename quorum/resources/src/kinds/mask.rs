@@ -52,6 +52,7 @@ impl Mask {
 #[cfg(test)]
 mod tests {
     use super::{Mask, Place};
+    use quorum_core::migration::{ADDRESS, TARGET};
 
     #[test]
     fn an_agent_cannot_repeat_its_parameters() {
@@ -65,5 +66,19 @@ mod tests {
         };
         let masked = Mask::of(&place).apply("no login to db://pw1/shop with pw1");
         assert_eq!(masked, "no login to <dsn> with <passwd>");
+    }
+
+    #[test]
+    fn a_failed_migration_names_its_target() {
+        let parameters = [(TARGET, "node-two"), (ADDRESS, "10.0.0.2")];
+        let place = Place {
+            kind: "vm".into(),
+            parameters: parameters
+                .map(|(name, value)| (name.into(), value.into()))
+                .into(),
+            ..Place::default()
+        };
+        let text = "cannot connect to node-two at 10.0.0.2:16509";
+        assert_eq!(Mask::of(&place).apply(text), text);
     }
 }

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::launch::account::Account;
 use quorum_core::kinds::{ALL, TypeFacts};
+use quorum_core::migration;
 use quorum_core::nfs::EXPORT_PREFIX;
 use quorum_core::views::{Content, Resource};
 use std::collections::BTreeMap;
@@ -64,7 +65,8 @@ pub fn look_up_type(kind: &str) -> Result<&'static ResourceTypeInfo, Trouble> {
 #[must_use]
 pub fn content_of(kind: &str, parameter: &str) -> Content {
     let facts = TypeFacts::of(kind);
-    if facts.address_parameter == Some(parameter) {
+    let is_from_cluster = matches!(parameter, migration::TARGET | migration::ADDRESS);
+    if is_from_cluster || facts.address_parameter == Some(parameter) {
         return Content::Harmless;
     }
     let is_export = facts.name == nfs::DECLARATION.name && parameter.starts_with(EXPORT_PREFIX);
