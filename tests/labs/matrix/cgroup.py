@@ -15,11 +15,12 @@ from pathlib import Path
 from subprocess import DEVNULL, PIPE
 
 from matrix.api import Client
-from matrix.checks import expect, run, until
+from matrix.checks import expect, until
 from matrix.lab import WORK, lab
 from matrix.machine import Machine
 
-CGROUP2 = run("findmnt", "-nf", "-t", "cgroup2", "-o", "TARGET", stdout=PIPE).stdout.strip()
+# Listing the rows must also work on a host that has none.
+CGROUP2 = subprocess.getoutput("findmnt -nf -t cgroup2 -o TARGET") or "/sys/fs/cgroup"
 
 
 def cgroup_of_lab(process: int) -> Path:
