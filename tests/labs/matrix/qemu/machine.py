@@ -128,6 +128,7 @@ class Qemu(Machine):
             reader.start()
         until(f"{self.name} to boot", lambda: self.is_up.is_set() or not self.is_on, COMMAND_S)
         expect(self.is_on, f"{self.name} does not boot")
+        until(f"the shell of {self.name} to listen", lambda: self.succeeds("true"))
 
     def read(self, port: socket.socket) -> None:
         with port, suppress(ConnectionError):
